@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use labrys_checker::verdict::Validity;
-use labrys_reports::pipeline::{Suite, annotations, junit, markdown, sarif};
+use labrys_reports::ci::{Suite, annotations, junit, markdown, sarif};
 use tempfile::NamedTempFile;
 
 use crate::exit::{self, Failure, Outcome};

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use labrys_harness::interpreter::{Equipment, EventSink, Interpreter, InterpreterConfig, NoNemesis, Stop};
 use labrys_history::{Draft, EventKind, MonotonicClock, Process, Recorder};
+use labrys_workloads::WorkloadOptions;
 use labrys_workloads::clients::no_op::NoOp;
 use labrys_workloads::clients::program::{ProgramCommand, Programs};
 use labrys_workloads::generator::{BoxGenerator, Generator, Threads};
-use labrys_workloads::workload::{self, WorkloadOptions};
 use labrys_workloads::{ClientFactory, GeneratorExt, Outcome};
 
 const OPERATIONS: u64 = 1_000_000;
@@ -26,7 +26,7 @@ fn register(threads: usize) -> BoxGenerator {
         time_limit_ms: u64::MAX / 2_000_000,
         ..WorkloadOptions::default()
     };
-    let workload = workload::build("register", &options).expect("the options are right");
+    let workload = labrys_workloads::build("register", &options).expect("the options are right");
     workload.generator.limit(OPERATIONS).boxed()
 }
 

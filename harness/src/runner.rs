@@ -15,7 +15,7 @@ use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_history::{MonotonicClock, Process, ReadOptions, Recorder, Value, read_history};
 use labrys_nemesis::{FailpointCommands, Request, Schedule, View};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any};
-use labrys_workloads::{Workload, WorkloadError, WorkloadOptions, register, workload};
+use labrys_workloads::{Workload, WorkloadError, WorkloadOptions, register};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -176,8 +176,8 @@ impl Stage {
     fn set(config: &TestConfig, directory: &RunDirectory, rig: &Rig, stop: &Stop) -> Result<Stage> {
         let compare_and_set = rig.cluster.clients().offers(COMPARE_AND_SET);
         let options = WorkloadOptions { compare_and_set, ..config.workload_options() };
-        let Workload { generator, final_generator } = workload::build(&config.workload, &options)?;
-        let model = workload::entry(&config.workload)?.model;
+        let Workload { generator, final_generator } = labrys_workloads::build(&config.workload, &options)?;
+        let model = labrys_workloads::entry(&config.workload)?.model;
         let schedule = planned(config)?;
         let clock = MonotonicClock::start();
         let recorder = Arc::new(Recorder::create(directory.history(), clock)?);

@@ -8,7 +8,6 @@ use labrys_checker::transactions::sessions::{Guarantee, Sessions};
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_checker::{Budget, CheckConfig, Isolation, check};
 use labrys_history::{History, Value};
-use labrys_workloads::workload;
 
 use crate::config::{Checks, TestConfig};
 use crate::faults::coverage;
@@ -17,7 +16,7 @@ use crate::faults::coverage;
 /// nodes, recovery, final reads, and the effects of its faults. What the system does not show is not checked, nor what it need not show if nodes
 /// are to be black boxes.
 pub fn check_run(config: &TestConfig, history: &History, budget: Budget<'_>) -> anyhow::Result<Verdict> {
-    let model = workload::entry(&config.workload)?.model;
+    let model = labrys_workloads::entry(&config.workload)?.model;
     let has_faults = config.has_faults()?;
     let mut checkers = checkers_of(model, &config.consistency)?
         .with_run_checkers(has_faults)
@@ -83,7 +82,7 @@ mod tests {
         let options = TestOptions::parse(&text, Path::new("test.toml")).expect("options");
         let config = options.resolve(Seed(1)).expect("a configuration");
         let Workload { generator, final_generator } =
-            workload::build(name, &config.workload_options()).expect("a workload");
+            labrys_workloads::build(name, &config.workload_options()).expect("a workload");
         let map = InMemory::new(breakage);
         let simulated = Simulation::new(config.threads())
             .reply(move |invocation| Reply { latency_ns: 1_000_000, outcome: map.perform(&invocation.op) })

@@ -11,8 +11,8 @@ use labrys_checker::transactions::Counterexample;
 use labrys_checker::verdict::{Candidate, Evidence, MinimalHistory, MinimalOperation, Verdict};
 use labrys_history::{Event, EventKind, History, Value, write_edn};
 
+use crate::ci::in_words;
 use crate::describe::{clean, plural, shortened};
-use crate::pipeline::in_words;
 
 /// Width of the bars, in characters, if there are not more ends than that.
 const BARS_WIDTH: usize = 56;

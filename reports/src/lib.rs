@@ -7,7 +7,7 @@
 //!
 //! The way through it: [`Inputs`] → `facts` (operations, faults, lanes, the operations that the evidence names: everything
 //! that more than one output needs, computed once) → [`report`] (`index.html` with the interactive timeline in
-//! `assets/*.js`, `timeline.svg`, `latency.svg`, `rate.svg`), [`summary`]. For pipelines: [`Inputs`] → [`pipeline::Suite`] → text.
+//! `assets/*.js`, `timeline.svg`, `latency.svg`, `rate.svg`), [`summary`]. For pipelines: [`Inputs`] → [`ci::Suite`] → text.
 //!
 //! Invariants:
 //! - the same inputs give the same bytes: no clock, no randomness, no hash order;
@@ -17,6 +17,7 @@
 
 #![warn(missing_docs)]
 
+pub mod ci;
 mod clock;
 mod columns;
 pub mod counterexample;
@@ -31,7 +32,6 @@ mod lanes;
 mod latency;
 mod page;
 mod picture;
-pub mod pipeline;
 mod plots;
 mod rate;
 pub mod report;

@@ -16,7 +16,7 @@ use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_checker::{Budget, Isolation, check};
 use labrys_harness::memory::half_of_the_memory_bytes;
 use labrys_history::{Format, History, OrderBy, ReadReport, Value, names_of_fields, read_history};
-use labrys_reports::pipeline::Suite;
+use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, counterexample, linearizations, report, summary};
 use serde::Serialize;
 use walkdir::WalkDir;

@@ -9,7 +9,7 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{History, ReadOptions, read_history};
-use labrys_reports::pipeline::{Case, Suite};
+use labrys_reports::ci::{Case, Suite};
 use labrys_reports::{Inputs, RunDescription};
 use labrys_simulation::failure::Failure as Violation;
 use serde::{Deserialize, Serialize};

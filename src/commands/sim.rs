@@ -13,7 +13,7 @@ use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::is_usage;
 use labrys_history::write_json_lines;
 use labrys_nemesis::ScheduleWriter;
-use labrys_reports::pipeline::Suite;
+use labrys_reports::ci::Suite;
 use labrys_seed::Seed;
 use labrys_simulation::{Ended, Simulated};
 use serde_json::{Value, json};

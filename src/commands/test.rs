@@ -17,7 +17,7 @@ use labrys_harness::system::System;
 use labrys_harness::testbed::Inventory;
 use labrys_history::{ReadOptions, read_history};
 use labrys_nemesis::{Fault, FaultKind, Scheduled};
-use labrys_reports::pipeline::Suite;
+use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, report, summary};
 use labrys_seed::Seed;
 use labrys_systems::reference_store;

@@ -23,8 +23,8 @@ use labrys_store::options::{Arguments, resolve};
 use labrys_store::raft::{NodeId, Status};
 use labrys_store::server::ServerOptions;
 use labrys_systems::reference_store::{self, client_options, defects, node_flags};
+use labrys_workloads::Workload;
 use labrys_workloads::generator::{BoxGenerator, Generator, GeneratorExt, any};
-use labrys_workloads::{Workload, workload};
 
 use crate::environment::{disturb, shorten_log};
 use crate::interpreter::Remaining;
@@ -75,7 +75,7 @@ pub fn run(config: &TestConfig, budget: Budget<'_>, is_traced: bool) -> Result<S
     let mut world = World::new(config, client_options(config)?, node_options(config)?, &schedule);
     world.trace.is_kept = is_traced;
     let Workload { generator, final_generator } =
-        workload::build(&config.workload, &config.workload_options())?;
+        labrys_workloads::build(&config.workload, &config.workload_options())?;
     let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
     let steps = PlannedFaults::new(&schedule, ends_ms, world.nemesis.signals());
     let unmet = steps.unmet();

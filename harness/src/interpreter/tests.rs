@@ -8,11 +8,11 @@ use std::sync::atomic::AtomicUsize;
 
 use async_trait::async_trait;
 use labrys_history::{Draft, Event, ManualClock, MonotonicClock, Process, RecordError, Recorder, Value};
+use labrys_workloads::WorkloadOptions;
 use labrys_workloads::clients::in_memory::{Breakage, InMemory};
 use labrys_workloads::clients::no_op::NoOp;
 use labrys_workloads::generator::{any, clients, from_iter, nemesis, repeat};
 use labrys_workloads::testing::Simulation;
-use labrys_workloads::workload::{self, WorkloadOptions};
 use labrys_workloads::{BoxGenerator, Client, GeneratorExt, Op, OpenError, Outcome};
 
 use super::*;
@@ -159,7 +159,7 @@ fn register(seed: u64, concurrency: usize) -> labrys_workloads::Workload {
         seed: Seed(seed),
         ..WorkloadOptions::default()
     };
-    workload::build("register", &options).expect("the options are right")
+    labrys_workloads::build("register", &options).expect("the options are right")
 }
 
 /// Clients of a map in memory. Some operations are refused, and some answers lost, by their numbers.

@@ -1,9 +1,9 @@
 //! The crate's integration tests: what a reader of a report sees.
 
 mod browser;
+mod ci;
 mod cycle;
 mod lamport;
 mod page;
-mod pipeline;
 mod summary;
 mod support;

@@ -6,7 +6,7 @@ use labrys_checker::transactions::DataModel;
 use labrys_checker::verdict::{Evidence, Validity, Verdict};
 use labrys_checker::{CheckConfig, Isolation};
 use labrys_history::{Event, EventKind, History, Process, Value};
-use labrys_reports::pipeline::Suite;
+use labrys_reports::ci::Suite;
 use labrys_reports::summary::{Colour, text};
 use labrys_reports::{Inputs, RunDescription};
 

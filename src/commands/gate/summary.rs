@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use labrys_checker::verdict::Validity;
-use labrys_reports::pipeline::{Case, Suite};
+use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
 use serde::Serialize;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use labrys_history::{Event, Process, Text, Value};
 use labrys_seed::Seed;
+use labrys_workloads::WorkloadOptions;
 use labrys_workloads::clients::in_memory::{Breakage, InMemory};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, Invocation, from_iter, repeat};
 use labrys_workloads::testing::{Reply, Simulated, Simulation};
-use labrys_workloads::workload::{self, WorkloadOptions};
 use labrys_workloads::{Op, Workload};
 
 pub const MILLISECOND_NS: u64 = 1_000_000;
@@ -62,7 +62,7 @@ pub fn thread(event: &Event, client_count: u64) -> Option<u64> {
 
 /// A workload with options that are right.
 pub fn build(workload: &str, options: &WorkloadOptions) -> Workload {
-    workload::build(workload, options).expect("the options are right")
+    labrys_workloads::build(workload, options).expect("the options are right")
 }
 
 /// A workload whose operations all succeed.

@@ -16,7 +16,7 @@ use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
 use labrys_nemesis::{DiskKind, Family, FaultKind, Window};
 use labrys_seed::{Rng, Seed};
-use labrys_workloads::{sessions, watch, workload};
+use labrys_workloads::{sessions, watch};
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
@@ -197,7 +197,7 @@ impl<'a> Swarm<'a> {
 
     /// One of those that the system offers.
     fn workload(&self) -> Option<String> {
-        let weight = |name: &String| workload::entry(name).map_or(1, |entry| entry.weight);
+        let weight = |name: &String| labrys_workloads::entry(name).map_or(1, |entry| entry.weight);
         let may_compact = self.may_compact() && self.description.workloads.len() > 1;
         let names = self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
         let choices: Vec<(u32, &String)> = names.map(|name| (weight(name), name)).collect();
@@ -216,7 +216,7 @@ impl<'a> Swarm<'a> {
 
     /// One of those that the system offers for transactions, or for sessions.
     fn consistency(&self, workload: Option<&str>) -> Option<String> {
-        let workload = workload::entry(workload?).ok()?;
+        let workload = labrys_workloads::entry(workload?).ok()?;
         let has_levels = DataModel::named(workload.model).is_some() || workload.name == sessions::NAME;
         let offered = self.description.consistency.iter();
         let levels: Vec<&String> =

@@ -27,10 +27,10 @@ use labrys_history::{Event, EventKind, Process, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
+use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek};
 use crate::register::read;
-use crate::workload::{Workload, WorkloadOptions};
 
 pub(crate) const NAME: &str = "lease";
 /// The error of an operation with a lease that has ended, or never was.

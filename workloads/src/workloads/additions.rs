@@ -24,9 +24,9 @@ use labrys_history::Value;
 use labrys_seed::Seed;
 use rand::Rng as _;
 
+use super::{Workload, WorkloadOptions, at_the_end};
 use crate::Op;
 use crate::generator::{GeneratorExt, from_fn, from_iter, mix_weighted, repeat};
-use crate::workload::{Workload, WorkloadOptions, at_the_end};
 
 pub(crate) const SET: &str = "set";
 pub(crate) const COUNTER: &str = "counter";

@@ -8,7 +8,7 @@ use labrys_checker::verdict::{
     CheckVerdict, Evidence, InvolvedTransaction, IsolationAnomaly, PartitionVerdict, Validity, Verdict,
 };
 use labrys_history::History;
-use labrys_reports::pipeline::{Case, Suite, annotations, junit, markdown, sarif};
+use labrys_reports::ci::{Case, Suite, annotations, junit, markdown, sarif};
 use labrys_reports::{Inputs, RunDescription};
 use serde_json::Value;
 

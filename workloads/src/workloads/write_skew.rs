@@ -17,9 +17,9 @@ use labrys_history::Value;
 use labrys_seed::Seed;
 use rand::Rng as _;
 
+use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{GeneratorExt, from_iter};
-use crate::workload::{Workload, WorkloadOptions};
 
 pub(crate) const NAME: &str = "write-skew";
 /// The error of an insertion that found a row.

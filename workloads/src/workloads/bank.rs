@@ -16,9 +16,9 @@ use labrys_history::Value;
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
+use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{GeneratorExt, from_fn, mix_weighted, repeat};
-use crate::workload::{Workload, WorkloadOptions};
 
 pub(crate) const NAME: &str = "bank";
 

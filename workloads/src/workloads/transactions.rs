@@ -22,11 +22,11 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
+use super::{LAST_ATTEMPTS, Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{
     BoxGenerator, GeneratorExt, clients as on_clients, cycle, each_thread, from_fn, from_iter, repeat,
 };
-use crate::workload::{LAST_ATTEMPTS, Workload, WorkloadOptions};
 
 pub(crate) const LIST_APPEND: &str = "list-append";
 pub(crate) const RW_REGISTER: &str = "rw-register";

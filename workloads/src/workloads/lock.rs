@@ -20,10 +20,10 @@ use labrys_history::{Event, EventKind, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
+use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assign, when_free};
 use crate::register::read;
-use crate::workload::{Workload, WorkloadOptions};
 
 pub(crate) const NAME: &str = "lock";
 /// The error of an `acquire` while another client holds the lock.

@@ -22,9 +22,9 @@ use labrys_history::{Event, EventKind, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
+use super::{Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assign, when_free};
-use crate::workload::{Workload, WorkloadOptions};
 
 /// The workload's name.
 pub const NAME: &str = "watch";

@@ -12,11 +12,11 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
+use super::{Workload, WorkloadOptions, at_the_end};
 use crate::Op;
 use crate::generator::from_fn;
 use crate::register::read;
 use crate::transactions::{Action, SharedKeys, Step};
-use crate::workload::{Workload, WorkloadOptions, at_the_end};
 
 /// The workload's name.
 pub const NAME: &str = "sessions";

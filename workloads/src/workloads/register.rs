@@ -24,9 +24,9 @@ use labrys_history::Value;
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
+use super::{Workload, WorkloadOptions, WrittenValues};
 use crate::Op;
 use crate::generator::{BoxGenerator, GeneratorExt, from_fn, mix_weighted, repeat, reserve};
-use crate::workload::{Workload, WorkloadOptions, WrittenValues};
 
 /// The workload's name.
 pub const NAME: &str = "register";
