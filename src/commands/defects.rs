@@ -12,6 +12,7 @@ use labrys_simulation::defects::{DEFECTS, DefectFile};
 use serde_json::{Value, json};
 
 use crate::commands::child_run::RunResult;
+use crate::commands::in_parallel::{in_parallel, jobs};
 use crate::commands::{defects_by_defaults, defects_in_simulator, generated_part};
 use crate::exit::{Failure, Outcome};
 use crate::output::print_json;
@@ -45,7 +46,8 @@ pub struct Arguments {
     /// With --defaults: test also the defects that are set aside. The defaults must not be tuned to them
     #[arg(long, requires = "defaults")]
     pub(super) set_aside: bool,
-    /// With --defaults: largest number of runs for each defect and seed [default: 10 on real nodes, 1000 in the simulator]
+    /// With --defaults: largest number of runs for each defect and seed [default: 10 on real nodes, 1000 in the simulator]; with black
+    /// boxes at most 100
     #[arg(long, value_name = "N", requires = "defaults", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(super) runs: Option<u64>,
     /// Number of seeds for each defect
@@ -63,9 +65,9 @@ pub struct Arguments {
     /// With --testbed sim: simulated time to spend on each defect and seed
     #[arg(long, value_name = "DURATION", default_value = "600s", value_parser = humantime::parse_duration)]
     pub(super) budget: Duration,
-    /// With --testbed sim: number of searches at the same time [default: number of cores]
+    /// Number of runs at the same time. Real nodes that share too few cores are slow, and show less [default: 1; in the simulator, the number of cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    pub(super) jobs: Option<u64>,
+    jobs: Option<u64>,
     /// With --testbed sim: do not reduce the failing runs to smaller ones
     #[arg(long)]
     pub(super) no_shrink: bool,
@@ -87,6 +89,11 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    /// How many of so many tasks to perform at the same time.
+    pub(super) fn jobs(&self, tasks: u64) -> u64 {
+        jobs(self.jobs.or((self.testbed != SIMULATOR).then_some(1)), tasks)
+    }
+
     /// The seeds of the searches for each defect.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
         (0..self.seeds).map(|offset| self.first_seed + offset)
@@ -121,20 +128,22 @@ fn run_campaigns(files: &[&'static DefectFile], arguments: &Arguments) -> Outcom
             "--only: `{name}` has no campaign with real nodes. Add --testbed sim"
         )));
     }
-    let mut failed = Vec::new();
-    let mut run = |file: Option<&DefectFile>, seed: u64| {
+    let files: Vec<&'static DefectFile> = files.iter().copied().filter(|file| file.has_real()).collect();
+    let of_defects = files.iter().flat_map(|file| arguments.numbers().map(|seed| (Some(*file), seed)));
+    let tasks: Vec<_> = of_defects.chain(arguments.correct_seeds().map(|seed| (None, seed))).collect();
+    let runs = in_parallel(tasks.iter(), arguments.jobs(tasks.len() as u64), |&(file, seed)| {
         let result = one_run(file, seed, &arguments.out);
         let line =
             format!("{} seed {seed}: {}", file.map_or("correct store", DefectFile::name), result.in_words());
         eprintln!("{line}");
-        failed.extend(result.error.is_some().then_some(line));
-        result
-    };
-    let mut defects: Vec<Exposed> = Vec::new();
-    for &file in files.iter().filter(|file| file.has_real()) {
-        defects.push((file, arguments.numbers().map(|seed| run(Some(file), seed)).collect()));
-    }
-    let correct: Vec<RunResult> = arguments.correct_seeds().map(|seed| run(None, seed)).collect();
+        (result, line)
+    });
+    let without_verdict = runs.iter().filter(|(result, _)| result.error.is_some());
+    let failed: Vec<String> = without_verdict.map(|(_, line)| line.clone()).collect();
+    let mut runs = runs.into_iter().map(|(result, _)| result);
+    let exposed = |file| (file, runs.by_ref().take(arguments.numbers().count()).collect());
+    let defects: Vec<Exposed> = files.into_iter().map(exposed).collect();
+    let correct: Vec<RunResult> = runs.collect();
     let (found, runs, false_alarms) = counts(&defects, &correct);
     let of_defect = |(file, runs): &Exposed| {
         let repeat = format!("labrys defects --only {} --seeds 1 --first-seed", file.name());

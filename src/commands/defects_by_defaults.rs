@@ -1,25 +1,27 @@
 //! `labrys defects --defaults`: whether the options that `labrys test` draws find each defect, without being told what to look for; and whether
 //! the correct store passes such runs.
 //!
-//! Each search begins at a seed of its own, and takes one run after the other. It is made twice: with all that the store shows, and with its nodes as
-//! black boxes, as those of other systems are. On real nodes, the same runs serve both.
+//! Each search begins at a seed of its own, and takes one run after the other. It has two results: with all that the store shows, and with its nodes
+//! as black boxes, as those of other systems are.
 
 use std::fmt::Write as _;
+use std::path::Path;
 use std::time::Instant;
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow, bail};
 use labrys_checker::inside_of;
-use labrys_checker::verdict::{Validity, Verdict};
+use labrys_checker::verdict::Validity;
 use labrys_harness::config::{Checks, SIMULATOR, TestConfig, TestOptions};
 use labrys_seed::Seed;
-use labrys_simulation::defects::{DefectFile, SearchBudget, SearchResult, search_with, seed_of};
+use labrys_simulation::defects::{DefectFile, seed_of};
 use labrys_simulation::failure::Failure as Violation;
+use labrys_simulation::shrink::simulate;
 use serde::Serialize;
 use serde_json::json;
 
 use super::child_run::{RunResult, checker_of};
 use super::defects::{Arguments, conclude};
-use super::in_parallel::{in_parallel, jobs};
+use super::in_parallel::in_parallel;
 use super::many_seeds::{HowToSimulate, simulate_seeds};
 use super::sim::progress_bar;
 use super::test::run_of;
@@ -29,12 +31,17 @@ use crate::exit::{Failure, Outcome};
 const RUNS: u64 = 10;
 /// The same in the simulator.
 const RUNS_SIMULATED: u64 = 1_000;
+/// The same with black boxes, on every testbed. Clients never see some defects, and their searches would take most of the time.
+const RUNS_OF_BLACK_BOXES: u64 = 100;
+
+/// What the verdicts of the two results of a search rest on.
+const CHECKS: [Checks; 2] = [Checks::All, Checks::BlackBox];
 
 #[derive(Serialize)]
 struct DefectResult {
     defect: &'static str,
     is_set_aside: bool,
-    /// Why the simulator has no campaign for it, which is mostly why the defaults cannot find it either.
+    /// Why it was not searched for: the simulator cannot express it.
     not_simulated: Option<&'static str>,
     /// With all that the store shows.
     all: Vec<Search>,
@@ -85,13 +92,14 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Outcome {
     let files: Vec<&'static DefectFile> = files.iter().filter(is_wanted).copied().collect();
     let started = Instant::now();
     let mut failed = Vec::new();
-    let (defects, correct_store) = if arguments.testbed == SIMULATOR {
-        (search_simulated(&files, arguments, &mut failed), correct_store_simulated(arguments, &mut failed))
-    } else {
-        (search_real(&files, arguments, &mut failed), correct_store_real(arguments, &mut failed))
+    let defects = search_all(&files, arguments, &mut failed);
+    let correct_store = match arguments.testbed == SIMULATOR {
+        true => correct_store_simulated(arguments, &mut failed),
+        false => correct_store_real(arguments, &mut failed),
     };
     let is_found = |defect: &DefectResult| is_found_by_all(&defect.all) && is_found_by_all(&defect.black_box);
-    let is_right = defects.iter().all(is_found) && correct_store.false_alarms.is_empty();
+    let mut searched = defects.iter().filter(|defect| defect.not_simulated.is_none());
+    let is_right = (arguments.seeds == 0 || searched.all(is_found)) && correct_store.false_alarms.is_empty();
     let results = json!({
         "schema": 1,
         "defects": defects,
@@ -114,66 +122,114 @@ fn simulated_options(defect: Option<&DefectFile>, checks: Checks) -> TestOptions
     }
 }
 
-struct Task {
-    file: &'static DefectFile,
-    number: u64,
-    checks: Checks,
-}
-
-fn search_simulated(
+/// One search for each defect and starting seed. Those that end with an error are in `failed`.
+fn search_all(
     files: &[&'static DefectFile],
     arguments: &Arguments,
     failed: &mut Vec<String>,
 ) -> Vec<DefectResult> {
-    let mut tasks = Vec::new();
-    for &file in files {
-        for checks in [Checks::All, Checks::BlackBox] {
-            tasks.extend(arguments.numbers().map(|number| Task { file, number, checks }));
-        }
-    }
-    let runs = arguments.runs.unwrap_or(RUNS_SIMULATED);
+    let is_simulated = arguments.testbed == SIMULATOR;
+    let result = |file: &&'static DefectFile| DefectResult {
+        defect: file.name(),
+        is_set_aside: file.is_set_aside(),
+        not_simulated: file.not_simulated().filter(|_| is_simulated),
+        all: Vec::new(),
+        black_box: Vec::new(),
+    };
+    let mut results: Vec<DefectResult> = files.iter().map(result).collect();
+    let searched = (0..files.len()).filter(|position| results[*position].not_simulated.is_none());
+    let tasks: Vec<(usize, u64)> =
+        searched.flat_map(|position| arguments.numbers().map(move |number| (position, number))).collect();
+    let runs = arguments.runs.unwrap_or(if is_simulated { RUNS_SIMULATED } else { RUNS });
     let bar = progress_bar(tasks.len() as u64, "searches");
-    let jobs = jobs(arguments.jobs, tasks.len() as u64);
-    let searched = in_parallel(tasks.iter(), jobs, |task| {
-        let searched = search_one(task, runs);
-        if let Ok(search) = &searched {
-            bar.suspend(|| print_search(task.file.name(), task.checks, search));
+    let searches = in_parallel(tasks.iter(), arguments.jobs(tasks.len() as u64), |&(position, number)| {
+        let file = files[position];
+        let searches = search(number, runs, |seed, wanted| match is_simulated {
+            true => simulated_run(file, seed, wanted),
+            false => real_run(file, seed, &arguments.out),
+        });
+        for (checks, search) in CHECKS.into_iter().zip(searches.iter().flatten()) {
+            bar.suspend(|| print_search(file.name(), checks, search));
         }
         bar.inc(1);
-        searched
+        searches
     });
     bar.finish_and_clear();
-    let mut results: Vec<DefectResult> = files.iter().copied().map(result).collect();
-    for (task, search) in tasks.iter().zip(searched) {
-        let of_defect = results.iter_mut().find(|result| result.defect == task.file.name());
-        let Some(result) = of_defect else { continue };
-        let searches = if task.checks == Checks::All { &mut result.all } else { &mut result.black_box };
-        match search {
-            Ok(search) => searches.push(search),
-            Err(error) => failed.push(format!("{} {}: {error}", task.file.name(), task.number)),
+    for (&(position, number), searches) in tasks.iter().zip(searches) {
+        let result = &mut results[position];
+        match searches {
+            Ok([all, black_box]) => {
+                result.all.push(all);
+                result.black_box.push(black_box);
+            }
+            Err(error) => failed.push(format!("{} {number}: {error:#}", result.defect)),
         }
     }
     results
 }
 
-fn result(file: &'static DefectFile) -> DefectResult {
-    DefectResult {
-        defect: file.name(),
-        is_set_aside: file.is_set_aside(),
-        not_simulated: file.not_simulated(),
-        all: Vec::new(),
-        black_box: Vec::new(),
-    }
+/// What a run shows with one of [`CHECKS`].
+#[derive(Clone)]
+struct Shown {
+    /// Until the violation, or of the whole run.
+    seconds: f64,
+    /// The property or checker that it violates.
+    violates: Option<String>,
 }
 
-fn search_one(task: &Task, runs: u64) -> anyhow::Result<Search> {
-    let options = simulated_options(Some(task.file), task.checks);
-    let budget = SearchBudget { simulated: std::time::Duration::MAX, runs };
-    let config = |seed: Seed| run_of(&options, seed).map(|(config, _)| Some(config));
-    let first = |verdict: &Verdict| Violation::all(verdict).into_iter().next();
-    let SearchResult { runs, simulated, found } = search_with(task.number, budget, config, first)?;
-    let found = found.map(|(config, violation)| Found { seed: config.seed.0, by: violation.of });
-    Ok(Search { number: task.number, runs, seconds: simulated.as_secs_f64(), found })
+/// Takes at most `runs` runs, until the defect was found with each of [`CHECKS`]. `run` also gets for which of them it is still wanted.
+fn search(
+    number: u64,
+    runs: u64,
+    run: impl Fn(Seed, [bool; 2]) -> anyhow::Result<[Shown; 2]>,
+) -> anyhow::Result<[Search; 2]> {
+    let mut searches = CHECKS.map(|_| Search { number, ..Search::default() });
+    for seed in (0..runs).map(|run| seed_of(number, run)) {
+        let [all, black_box] = &searches;
+        let wanted = [all.found.is_none(), black_box.found.is_none() && black_box.runs < RUNS_OF_BLACK_BOXES];
+        if !wanted.contains(&true) {
+            break;
+        }
+        let shown = run(seed, wanted).with_context(|| format!("seed {seed}"))?;
+        for ((search, shown), _) in
+            searches.iter_mut().zip(shown).zip(wanted).filter(|(_, is_wanted)| *is_wanted)
+        {
+            search.runs += 1;
+            search.seconds += shown.seconds;
+            search.found = shown.violates.map(|by| Found { seed: seed.0, by });
+        }
+    }
+    Ok(searches)
+}
+
+/// An oracle ends a simulated run at its first violation. Only then is the run with black boxes another one.
+fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Result<[Shown; 2]> {
+    let run = |checks: Checks| -> anyhow::Result<Shown> {
+        let simulated = simulate(&run_of(&simulated_options(Some(file), checks), seed)?.0)?;
+        let violates = Violation::all(&simulated.verdict).into_iter().next().map(|violation| violation.of);
+        Ok(Shown { seconds: simulated.simulated.as_secs_f64(), violates })
+    };
+    let first = run(if wanted[0] { Checks::All } else { Checks::BlackBox })?;
+    let is_another = wanted == [true; 2] && first.violates.is_some();
+    let second = if is_another { run(Checks::BlackBox)? } else { first.clone() };
+    Ok([first, second])
+}
+
+/// The result with black boxes is that of the checkers which do not look into the nodes.
+fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Shown; 2]> {
+    let child = RunResult::of(&["--defect", file.name(), "--fail-fast"].map(str::to_owned), seed.0, out);
+    if let Some(error) = child.error {
+        bail!(error);
+    }
+    Ok(CHECKS.map(|checks| {
+        let counts = |checker: &&str| checks == Checks::All || inside_of(checker).is_none();
+        let by = child.violates.iter().map(checker_of).find(counts);
+        // The time is that of the first violation, which may be one that does not count.
+        let is_first = by.is_some() && child.detected_by.as_deref().is_some_and(|first| counts(&first));
+        let seconds = child.detected_after_s.filter(|_| is_first);
+        let whole_s = TestConfig::defaults().time_limit.as_secs_f64();
+        Shown { seconds: seconds.unwrap_or(whole_s), violates: by.map(str::to_owned) }
+    }))
 }
 
 fn print_search(defect: &str, checks: Checks, search: &Search) {
@@ -190,7 +246,7 @@ fn print_search(defect: &str, checks: Checks, search: &Search) {
 fn correct_store_simulated(arguments: &Arguments, failed: &mut Vec<String>) -> CorrectStore {
     let count = arguments.correct_seeds().count() as u64;
     let options = simulated_options(None, Checks::All);
-    let how = HowToSimulate { jobs: jobs(arguments.jobs, count), keep_going: true, is_summed: false };
+    let how = HowToSimulate { jobs: arguments.jobs(count), keep_going: true, is_summed: false };
     let bar = progress_bar(count, "runs of the correct store");
     let results = simulate_seeds(arguments.correct_seeds(), &options, &how, |_, _| bar.inc(1));
     bar.finish_and_clear();
@@ -218,71 +274,24 @@ impl CorrectStore {
     }
 }
 
-fn search_real(
-    files: &[&'static DefectFile],
-    arguments: &Arguments,
-    failed: &mut Vec<String>,
-) -> Vec<DefectResult> {
-    let mut results = Vec::new();
-    for &file in files {
-        let mut of_defect = result(file);
-        for number in arguments.numbers() {
-            let [all, black_box] = search_one_real(file, number, arguments, failed);
-            print_search(file.name(), Checks::All, &all);
-            print_search(file.name(), Checks::BlackBox, &black_box);
-            of_defect.all.push(all);
-            of_defect.black_box.push(black_box);
-        }
-        results.push(of_defect);
-    }
-    results
-}
-
-/// The two searches of one seed: with all checkers, and without those that look into the nodes.
-fn search_one_real(
-    file: &DefectFile,
-    number: u64,
-    arguments: &Arguments,
-    failed: &mut Vec<String>,
-) -> [Search; 2] {
-    let counts: [fn(&str) -> bool; 2] = [|_| true, |checker| inside_of(checker).is_none()];
-    let whole_s = TestConfig::defaults().time_limit.as_secs_f64();
-    let mut searches = [(); 2].map(|()| Search { number, ..Search::default() });
-    for run in 0..arguments.runs.unwrap_or(RUNS) {
-        if searches.iter().all(|search| search.found.is_some()) {
-            break;
-        }
-        let options = ["--defect", file.name(), "--fail-fast"].map(str::to_owned);
-        let child = run_real(&options, seed_of(number, run).0, arguments, failed);
-        for (search, counts) in searches.iter_mut().zip(counts).filter(|(search, _)| search.found.is_none()) {
-            let by = child.violates.iter().map(checker_of).find(|checker| counts(checker));
-            search.runs += 1;
-            search.seconds += by.and(child.detected_after_s).unwrap_or(whole_s);
-            search.found = by.map(|by| Found { seed: child.seed, by: by.to_owned() });
-        }
-    }
-    searches
-}
-
-fn run_real(options: &[String], seed: u64, arguments: &Arguments, failed: &mut Vec<String>) -> RunResult {
-    let child = RunResult::of(options, seed, &arguments.out);
-    let what = format!("{} seed {seed}: {}", options.join(" "), child.in_words());
-    eprintln!("{what}");
-    failed.extend(child.error.is_some().then_some(what));
-    child
-}
-
 fn correct_store_real(arguments: &Arguments, failed: &mut Vec<String>) -> CorrectStore {
+    let seeds: Vec<u64> = arguments.correct_seeds().collect();
+    let name = ["--name", "correct-store"].map(str::to_owned);
+    let runs = in_parallel(seeds.iter(), arguments.jobs(seeds.len() as u64), |&seed| {
+        let run = RunResult::of(&name, seed, &arguments.out);
+        eprintln!("correct store, seed {seed}: {}", run.in_words());
+        run
+    });
     let mut store = CorrectStore::default();
-    for seed in arguments.correct_seeds() {
-        let name = ["--name", "correct-store"].map(str::to_owned);
-        store.add(run_real(&name, seed, arguments, failed));
+    for run in runs {
+        failed.extend(run.error.as_ref().map(|error| format!("correct store, seed {}: {error}", run.seed)));
+        store.add(run);
     }
     store
 }
 
 fn is_found_by_all(searches: &[Search]) -> bool {
-    searches.iter().all(|search| search.found.is_some())
+    !searches.is_empty() && searches.iter().all(|search| search.found.is_some())
 }
 
 /// The table of `docs/results.md`.
@@ -374,6 +383,22 @@ mod tests {
         assert!(tuned.contains("every seed: 1 of 1; with black boxes: 1 of 1."), "{text}");
         assert!(set_aside.contains("| `unseen` | 1/1 | 2 | 59 | 0/1 | – | – | log-matching |\n"), "{text}");
         assert!(set_aside.contains("5 runs, false alarms: 0, unknown: 0."), "{text}");
+    }
+
+    #[test]
+    fn a_search_goes_on_with_black_boxes_after_an_oracle_has_found_the_defect() {
+        // The runs from which on each of `CHECKS` shows the defect.
+        let runs_until = |firsts: [u64; 2]| {
+            let run = |seed: Seed, _| {
+                let shows = |first| (seed.0 >= seed_of(1, first).0).then(|| "checker".to_owned());
+                Ok(firsts.map(|first| Shown { seconds: 1.0, violates: shows(first) }))
+            };
+            let searches = super::search(1, 500, run).expect("no run fails");
+            searches.map(|search| (search.runs, search.found.map(|found| found.seed)))
+        };
+        assert_eq!(runs_until([0, 4]), [(1, Some(1_000_000)), (5, Some(1_000_004))]);
+        assert_eq!(runs_until([300, 300]), [(301, Some(1_000_300)), (RUNS_OF_BLACK_BOXES, None)]);
+        assert_eq!(runs_until([500, 500]), [(500, None), (RUNS_OF_BLACK_BOXES, None)]);
     }
 
     #[test]

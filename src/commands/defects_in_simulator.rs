@@ -12,7 +12,7 @@ use labrys_simulation::shrink::{Limits, Shrunk, shrink};
 use serde_json::{Value, json};
 
 use super::defects::{Arguments, conclude};
-use super::in_parallel::{in_parallel, jobs};
+use super::in_parallel::in_parallel;
 use super::shrink::size_as_json;
 use crate::exit::{Failure, Outcome};
 use crate::output::write_file;
@@ -40,7 +40,7 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Outcome {
             "--only: none of these defects has a campaign in the simulator. `labrys defects --list` shows which have one"
         )));
     }
-    let jobs = jobs(arguments.jobs, tasks.len() as u64);
+    let jobs = arguments.jobs(tasks.len() as u64);
     let mut failed = Vec::new();
     let done = in_parallel(tasks.into_iter(), jobs, |task| {
         perform(task, arguments).map_err(|error| format!("{} {}: {error}", task.file.name(), task.number))

@@ -168,25 +168,15 @@ pub fn search(
     budget: SearchBudget,
     is_defective: bool,
 ) -> anyhow::Result<SearchResult> {
-    search_with(number, budget, |seed| file.simulated(seed, is_defective), |verdict| file.failure(verdict))
-}
-
-/// The same with any configurations, one for each seed, and any idea of a failure. Ends where there is no configuration.
-pub fn search_with(
-    number: u64,
-    budget: SearchBudget,
-    config: impl Fn(Seed) -> Result<Option<TestConfig>, ConfigError>,
-    failure: impl Fn(&Verdict) -> Option<Failure>,
-) -> anyhow::Result<SearchResult> {
     let mut result = SearchResult { runs: 0, simulated: Duration::ZERO, found: None };
     let mut spent = Duration::ZERO;
     while spent < budget.simulated && result.runs < budget.runs {
-        let Some(config) = config(seed_of(number, result.runs))? else { break };
+        let Some(config) = file.simulated(seed_of(number, result.runs), is_defective)? else { break };
         let simulated = simulate(&config)?;
         result.runs += 1;
         result.simulated += simulated.simulated;
         spent += simulated.simulated.max(Duration::from_secs(1));
-        if let Some(failure) = failure(&simulated.verdict) {
+        if let Some(failure) = file.failure(&simulated.verdict) {
             result.found = Some((config, failure));
             break;
         }
