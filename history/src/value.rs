@@ -130,6 +130,7 @@ impl Value {
 
     /// The text of a string, keyword or symbol.
     #[must_use]
+    #[inline]
     pub fn as_text(&self) -> Option<&str> {
         match self {
             Value::String(text) | Value::Keyword(text) | Value::Symbol(text) => Some(text),
@@ -139,6 +140,7 @@ impl Value {
 
     /// The elements of a vector or list.
     #[must_use]
+    #[inline]
     pub fn as_sequence(&self) -> Option<&[Value]> {
         match self {
             Value::Vector(elements) | Value::List(elements) => Some(elements),
@@ -215,8 +217,13 @@ impl PartialOrd for Value {
 }
 
 impl PartialEq for Value {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
+        match (self, other) {
+            // Most values are integers, and need no call.
+            (Value::Int(a), Value::Int(b)) => a == b,
+            _ => self.cmp(other) == Ordering::Equal,
+        }
     }
 }
 

@@ -95,7 +95,8 @@ pub(super) struct Transactions<'h> {
     /// By transaction, the position of its first step; one more at the end.
     first_steps: Vec<u32>,
     key_numbers: FxHashMap<&'h Value, u32>,
-    version_numbers: FxHashMap<(u32, &'h Value), u32>,
+    /// By key. A history works on few keys at a time, so their tables stay in the cache, as one table for all keys would not.
+    version_numbers: Vec<FxHashMap<&'h Value, u32>>,
 }
 
 impl<'h> Transactions<'h> {
@@ -114,7 +115,7 @@ impl<'h> Transactions<'h> {
         Ok(transactions)
     }
 
-    /// The same, but it is not yet known which versions were read. This is enough to know whether these are transactions on such data.
+    /// The same, but some versions that were read are not yet known. This is enough to know whether these are transactions on such data.
     ///
     /// # Errors
     /// Those of [`Transactions::read`].
@@ -133,7 +134,7 @@ impl<'h> Transactions<'h> {
             steps: Vec::new(),
             first_steps: vec![0],
             key_numbers: FxHashMap::default(),
-            version_numbers: FxHashMap::default(),
+            version_numbers: Vec::new(),
         };
         for operation in &operations {
             transactions.take(operation, &operations, initial)?;
@@ -174,7 +175,10 @@ impl<'h> Transactions<'h> {
             }
             let key = self.number_of_key(key, initial);
             let version = match action {
-                Action::Read => NONE,
+                // Now the value is in the cache, and mostly its writer came before.
+                Action::Read => self.shown(key, value).map_or(INITIAL, |shown| {
+                    self.version_numbers[key as usize].get(shown).copied().unwrap_or(NONE)
+                }),
                 Action::Write => self.write(key, value, transaction, operations)?,
             };
             self.steps.push(Step { action, key, value, version });
@@ -188,6 +192,7 @@ impl<'h> Transactions<'h> {
         let number = *self.key_numbers.entry(key).or_insert(next);
         if number == next {
             self.keys.push(key);
+            self.version_numbers.push(FxHashMap::default());
             self.initial_values.push(initial_value(initial, key));
         }
         number
@@ -212,7 +217,7 @@ impl<'h> Transactions<'h> {
             return Err(twice("the key held before the first transaction".to_owned()));
         }
         let next = self.versions.len() as u32;
-        match self.version_numbers.entry((key, value)) {
+        match self.version_numbers[key as usize].entry(value) {
             Entry::Vacant(entry) => {
                 entry.insert(next);
                 self.versions.push(Version::new(key, value, transaction));
@@ -259,43 +264,50 @@ impl<'h> Transactions<'h> {
     /// Finds out which version each read returned.
     fn name_versions_read(&mut self) {
         for position in 0..self.steps.len() {
-            let Step { action, key, value, .. } = self.steps[position];
-            if action == Action::Write {
+            let Step { action, key, value, version } = self.steps[position];
+            if action == Action::Write || version == INITIAL {
                 continue;
             }
-            let seen = match self.data {
-                DataModel::ListAppend => elements(value).and_then(|elements| elements.last()),
-                DataModel::RwRegister => {
-                    Some(value).filter(|value| **value != self.initial_values[key as usize])
-                }
-            };
-            self.steps[position].version = match seen {
-                Some(seen) => self.observe(key, seen),
-                None => INITIAL,
-            };
+            if version != NONE {
+                self.observe_version(version);
+            } else if let Some(shown) = self.shown(key, value) {
+                self.steps[position].version = self.observe(key, shown);
+            }
+        }
+    }
+
+    /// The value that names the version which a read of `key` returned; `None` for the initial one.
+    fn shown(&self, key: u32, read: &'h Value) -> Option<&'h Value> {
+        match self.data {
+            DataModel::ListAppend => elements(read)?.last(),
+            DataModel::RwRegister => Some(read).filter(|read| **read != self.initial_values[key as usize]),
         }
     }
 
     /// The version of `key` with this value, which a committed transaction read: so its writer took effect, unless it failed.
     pub fn observe(&mut self, key: u32, value: &'h Value) -> u32 {
         let next = self.versions.len() as u32;
-        let version = *self.version_numbers.entry((key, value)).or_insert(next);
+        let version = *self.version_numbers[key as usize].entry(value).or_insert(next);
         if version == next {
             self.versions.push(Version::new(key, value, NONE));
         }
+        self.observe_version(version);
+        version
+    }
+
+    fn observe_version(&mut self, version: u32) {
         let writer = self.versions[version as usize].writer;
         if let Some(outcome) = self.outcomes.get_mut(writer as usize)
             && *outcome == Outcome::Unknown
         {
             *outcome = Outcome::Observed;
         }
-        version
     }
 
     /// Frees what only [`Transactions::observe`] needs.
     pub fn forget_numbers(&mut self) {
         self.key_numbers = FxHashMap::default();
-        self.version_numbers = FxHashMap::default();
+        self.version_numbers = Vec::new();
     }
 
     fn positions(&self, transaction: u32) -> std::ops::Range<usize> {

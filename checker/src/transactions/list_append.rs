@@ -45,6 +45,8 @@ struct Longest<'h> {
     initial: usize,
     /// The position and the version of the first element that a failed transaction appended.
     aborted: Option<(usize, u32)>,
+    /// Whether some list that was read from the key is not a beginning of this one.
+    is_contradicted: bool,
 }
 
 impl Lists {
@@ -163,12 +165,13 @@ impl VersionOrder for Lists {
 
 /// By key, the longest list that was read.
 fn longest<'h>(transactions: &Transactions<'h>) -> Vec<Longest<'h>> {
-    let none = Longest { reader: NONE, list: &[], initial: 0, aborted: None };
+    let none = Longest { reader: NONE, list: &[], initial: 0, aborted: None, is_contradicted: false };
     let mut longest = vec![none; transactions.keys.len()];
     for transaction in transactions.with_effect() {
         for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
             let longest = &mut longest[step.key as usize];
             let list = elements(step.value).unwrap_or_default();
+            longest.is_contradicted |= list.iter().zip(longest.list).any(|(one, other)| one != other);
             if list.len() > longest.list.len() {
                 (longest.reader, longest.list) = (transaction, list);
             }
@@ -231,8 +234,13 @@ fn check_reads<'h>(
     let mut contradicting: Vec<(u32, u32, &'h [Value])> = Vec::new();
     for transaction in transactions.with_effect() {
         for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
-            let (longest, list) = (&longest[step.key as usize], elements(step.value).unwrap_or_default());
-            let initial = &longest.list[..longest.initial];
+            let longest = &longest[step.key as usize];
+            // Most keys: their lists need not be loaded from memory again.
+            if !longest.is_contradicted && longest.initial == 0 && longest.aborted.is_none() {
+                continue;
+            }
+            let (list, initial) =
+                (elements(step.value).unwrap_or_default(), &longest.list[..longest.initial]);
             if !list.starts_with(initial) {
                 findings.add(transactions, Anomaly::GarbageRead, || {
                     let (key, list) = (transactions.keys[step.key as usize], in_words(list));

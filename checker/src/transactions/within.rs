@@ -158,8 +158,9 @@ fn check_read(
 fn agrees(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) -> bool {
     let read = &steps[position as usize];
     let mut earlier = before[position as usize];
+    let Some(last) = steps.get(earlier as usize) else { return true };
     if data == DataModel::RwRegister {
-        return steps.get(earlier as usize).is_none_or(|earlier| earlier.value == read.value);
+        return last.value == read.value;
     }
     // Back over its own appends, each of which is the last element, to the last read.
     let mut list = elements(read.value).unwrap_or_default();

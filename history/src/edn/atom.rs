@@ -30,6 +30,18 @@ pub(super) const fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\n' | b',' | b'\t' | b'\r' | 0x0b | 0x0c)
 }
 
+/// The integer with which `text` begins, and its length in bytes, if it is a word of at most 18 digits without a leading zero. Most words of a
+/// history are; [`atom`] reads them too, but more slowly.
+pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
+    let (mut number, mut length) = (0, 0);
+    for digit in text.iter().take(18).take_while(|byte| byte.is_ascii_digit()) {
+        number = 10 * number + i64::from(digit - b'0');
+        length += 1;
+    }
+    let is_whole = text.get(length).is_none_or(|next| !is_word(*next));
+    (is_whole && (length == 1 || (length > 1 && text[0] != b'0'))).then_some((number, length))
+}
+
 /// The value of a word that is neither keyword nor tag, or what was expected instead.
 pub(super) fn atom(word: &str) -> Result<Value, &'static str> {
     match word {
@@ -100,4 +112,22 @@ pub(super) fn is_tag(name: &str) -> bool {
 
 fn is_plain(name: &str) -> bool {
     name.bytes().all(is_word) && !name.contains(|c: char| c.is_whitespace() || c.is_control())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_integers_are_read_as_other_words_are() {
+        for word in ["0", "7", "10", "999999999999999999"] {
+            for end in ["", " 1", "]", ","] {
+                let (number, length) = plain_integer(format!("{word}{end}").as_bytes()).expect(word);
+                assert_eq!((Ok(Value::Int(number)), length), (atom(word), word.len()));
+            }
+        }
+        for word in ["", "]", "x1", "007", "-1", "1.5", "1N", "1/2", "1e3", "9999999999999999999"] {
+            assert_eq!(plain_integer(word.as_bytes()), None, "{word}");
+        }
+    }
 }

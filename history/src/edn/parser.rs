@@ -56,7 +56,18 @@ impl<'a> Parser<'a> {
     }
 
     /// The next byte that is neither blank nor comment nor discarded; an error at the end of the text.
+    #[inline]
     pub(crate) fn peek(&mut self, depth: usize) -> Parsed<u8> {
+        let bytes = self.text.as_bytes();
+        // Mostly it is here, or behind one space.
+        self.offset += usize::from(bytes.get(self.offset) == Some(&b' '));
+        match bytes.get(self.offset) {
+            Some(&byte) if !atom::is_blank(byte) && byte != b';' && byte != b'#' => Ok(byte),
+            _ => self.peek_further(depth),
+        }
+    }
+
+    fn peek_further(&mut self, depth: usize) -> Parsed<u8> {
         match self.peek_or_end(depth)? {
             Some(byte) => Ok(byte),
             None => Err(self.error("expected a value or a closing bracket, found the end of the file")),
@@ -171,6 +182,10 @@ impl<'a> Parser<'a> {
 
     fn atom(&mut self) -> Parsed<Value> {
         let start = self.offset;
+        if let Some((number, length)) = atom::plain_integer(&self.text.as_bytes()[start..]) {
+            self.offset += length;
+            return Ok(Value::Int(number));
+        }
         let word = self.word();
         if word.is_empty() {
             return Err(self.unexpected("a value"));
