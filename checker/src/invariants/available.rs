@@ -243,18 +243,26 @@ fn success_percent(history: &History) -> f64 {
     if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
 }
 
-/// In how many seconds an operation began that succeeded, and in how many any began. `None` unless the harness recorded the history. O(n log n) for
-/// n operations.
+/// In how many seconds an operation began that succeeded, and in how many any began or waited throughout, up to the last that began. `None` unless
+/// the harness recorded the history. O(n log n) for n operations.
 #[must_use]
 pub fn seconds_with_success(history: &History) -> Option<(u64, u64)> {
     awaited_ns(history)?;
     let attempts = attempts(history);
     let second = |operation: &Operation<'_>| operation.invoke_time_ns() / 1_000_000_000;
-    let begun: BTreeSet<u64> = attempts.iter().map(second).collect();
+    let last_s = attempts.last().map_or(0, second);
+    // While all clients wait for an answer, no operation begins.
+    let (mut busy_s, mut counted_until_s) = (0, 0);
+    for operation in &attempts {
+        let end_s = operation.completion().time_ns().map_or(last_s, |end_ns| end_ns / 1_000_000_000);
+        let until_s = end_s.min(last_s).max(second(operation) + 1).max(counted_until_s);
+        busy_s += until_s - second(operation).max(counted_until_s);
+        counted_until_s = until_s;
+    }
     // The second of the answer may have no other operation if few are asked for.
     let succeeded: BTreeSet<u64> =
         attempts.iter().filter(|operation| is_success(operation)).map(second).collect();
-    Some((succeeded.len() as u64, begun.len() as u64))
+    Some((succeeded.len() as u64, busy_s))
 }
 
 fn is_success(operation: &Operation<'_>) -> bool {
