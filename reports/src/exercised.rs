@@ -16,9 +16,10 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     // The first one is not a change. A system that does not show its leader has none.
     let changes_ns: Vec<u64> = facts.leaders.iter().skip(1).map(|leader| leader.time_ns).collect();
     let shows_leader = !facts.leaders.is_empty();
+    let has_reads = facts.operations.iter().any(|operation| operation.f() == "read");
     let parts = [
         (shows_leader, changes_ns.len() as u64, "changes of the leader", "--nemesis kill:leader"),
-        (shows_leader, reads_at(&changes_ns, facts), "reads at such a moment", "--rate 1000"),
+        (shows_leader && has_reads, reads_at(&changes_ns, facts), "reads at such a moment", "--rate 1000"),
         (true, facts.outcomes()[2], "unknown outcomes", "--nemesis partition-client-replies:leader"),
     ];
     let known = || parts.iter().filter(|(is_known, ..)| *is_known);

@@ -1,6 +1,7 @@
 //! The verdict as text for a terminal, for people who know Knossos and Porcupine: the verdict, why no operation can
 //! follow, the numbers of operations and faults, and where to look. The text does not depend on the machine or on the time.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -342,11 +343,25 @@ fn others(out: &mut String, facts: &Facts<'_>) {
 }
 
 /// The anomalies of transactions, the worst first: who did what, and why that is a contradiction.
+/// Those of a valid check are only named: the level that was asked for allows them.
 fn anomalies(out: &mut String, facts: &Facts<'_>, paint: Paint) {
-    let evidence = facts.inputs.verdict.checks.iter().flat_map(|check| &check.evidence);
-    let anomalies: Vec<&IsolationAnomaly> = evidence
-        .filter_map(|evidence| if let Evidence::Anomaly(anomaly) = evidence { Some(anomaly) } else { None })
-        .collect();
+    let of_checks = |are_valid: bool| -> Vec<&IsolationAnomaly> {
+        let checks = facts.inputs.verdict.checks.iter();
+        let checks = checks.filter(|check| (check.validity == Validity::Valid) == are_valid);
+        checks
+            .flat_map(|check| &check.evidence)
+            .filter_map(
+                |evidence| if let Evidence::Anomaly(anomaly) = evidence { Some(anomaly) } else { None },
+            )
+            .collect()
+    };
+    let allowed: BTreeSet<&str> = of_checks(true).into_iter().map(|anomaly| anomaly.name.as_str()).collect();
+    if !allowed.is_empty() {
+        let names = tame(&Vec::from_iter(allowed).join(", "));
+        let _ =
+            writeln!(out, "\n  Anomalies that this isolation level allows: {names}. The report shows them.");
+    }
+    let anomalies = of_checks(false);
     for anomaly in anomalies.iter().take(ANOMALIES_EXPLAINED) {
         let _ = writeln!(out, "\n{}", paint.bold(&anomaly_title(anomaly)));
         anomaly_lines(out, anomaly);

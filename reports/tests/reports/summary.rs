@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use labrys_checker::transactions::DataModel;
+use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{Evidence, Validity, Verdict};
 use labrys_checker::{CheckConfig, Isolation};
 use labrys_history::{Event, EventKind, History, Process, Value};
@@ -142,6 +143,12 @@ G2-item violates repeatable-read
     assert!(text.contains(explanation), "{text}");
     let page = labrys_reports::report::render(&inputs).expect("a report").index_html;
     assert!(page.contains("so T2 comes before T1") && page.contains("This is a contradiction."));
+
+    let level = Level::named("snapshot-isolation").expect("a level");
+    let config = CheckConfig::default().with(Isolation { level, ..Isolation::of(DataModel::ListAppend) });
+    let verdict = labrys_checker::check(&history, &config).expect("transactions");
+    let valid = self::text(&Inputs { verdict: &verdict, ..inputs }, None, Colour::Never);
+    assert!(valid.contains("level allows: G2-item.") && !valid.contains("comes before"), "{valid}");
 }
 
 #[test]
