@@ -103,7 +103,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "queues; every element must come out once, in the order in which they were put in",
         model: "queue",
         clients: additions::QUEUE,
-        // This one and those below came later than the others, and must not change what earlier seeds draw.
+        // With more workloads, ten runs would no longer have each of those above whose weight is 2 or more.
         weight: 0,
         build: additions::queue,
     },
@@ -332,7 +332,7 @@ pub struct WorkloadEntry {
     pub model: &'static str,
     /// The workload whose operations its clients must have: itself, or another one, with which a system then has this one too.
     pub clients: &'static str,
-    /// Its chance to be drawn for a run without `--workload`, if the system names it, is in proportion to this. 0: only for systems that
+    /// Its share of the runs without `--workload`, if the system names it, is in proportion to this. 0: only for systems that
     /// name no other.
     pub weight: u32,
     /// Builds it. The options have been validated.

@@ -52,7 +52,7 @@ const COMPACTING: [&str; 3] = ["all", "application", "application-compact"];
 
 /// The given options, and what `seed` draws for those that are missing. `missing` are the families of faults that the testbed does not support.
 pub fn drawn(given: TestOptions, seed: Seed, description: &Description, missing: &[Family]) -> TestOptions {
-    let swarm = Swarm { seed: seed.fork("swarm"), given: &given, description, missing };
+    let swarm = Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, missing };
     let drawn = swarm.options();
     given.or(drawn)
 }
@@ -107,8 +107,21 @@ fn weighted<T: Copy>(choices: &[(u32, T)], rng: &mut Rng) -> T {
     }
 }
 
+/// The choice for this turn. Turns that follow each other take every choice as often as its weight says, at about equal distances. `None` if all
+/// weights are 0.
+fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
+    let of_choice = |&(weight, choice): &(u32, T)| {
+        (0..weight).map(move |time| ((u64::from(time) << 32) / u64::from(weight), choice))
+    };
+    let mut round: Vec<(u64, T)> = choices.iter().flat_map(of_choice).collect();
+    round.sort_by_key(|(place, _)| *place);
+    Some(round[turn.checked_rem(round.len() as u64)? as usize].1)
+}
+
 struct Swarm<'a> {
     seed: Seed,
+    /// The seed of the run, as a number.
+    turn: u64,
     given: &'a TestOptions,
     description: &'a Description,
     missing: &'a [Family],
@@ -195,16 +208,14 @@ impl<'a> Swarm<'a> {
         (threads, keys.min(threads))
     }
 
-    /// One of those that the system offers.
+    /// One of those that the system offers. Seeds that follow each other take them in turn: most bugs show with one workload only, and ten
+    /// independent draws would leave out a given one of these in a third of the cases.
     fn workload(&self) -> Option<String> {
         let weight = |name: &String| labrys_workloads::entry(name).map_or(1, |entry| entry.weight);
         let may_compact = self.may_compact() && self.description.workloads.len() > 1;
         let names = self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
         let choices: Vec<(u32, &String)> = names.map(|name| (weight(name), name)).collect();
-        match choices.iter().any(|(weight, _)| *weight > 0) {
-            true => Some(self.pick("workload", &choices).clone()),
-            false => choices.first().map(|(_, name)| (*name).clone()),
-        }
+        in_turn(&choices, self.turn).or(choices.first().map(|(_, name)| *name)).cloned()
     }
 
     /// Whether the faults that the user has chosen can drop old changes.

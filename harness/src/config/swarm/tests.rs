@@ -70,6 +70,22 @@ fn every_row_of_every_table_is_drawn() {
 }
 
 #[test]
+fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
+    let main = ["register", "list-append", "lease", "lock", "watch"];
+    let offered = "'rw-register', 'set', 'counter', 'bank', 'list-append', 'lock', 'watch']";
+    let description = Description::parse(&SYSTEM.replace("'watch']", offered), Path::new("system.toml"));
+    let description = description.expect("a description");
+    let workload = |seed| drawn(TestOptions::default(), Seed(seed), &description, &[]).workload;
+    let workloads: Vec<String> = (7_000..7_036).filter_map(workload).collect();
+    for ten in workloads.windows(10) {
+        assert!(main.iter().all(|name| ten.iter().any(|drawn| drawn == name)), "{ten:?}");
+    }
+    let count = |name: &str| workloads.iter().filter(|drawn| *drawn == name).count();
+    assert_eq!(["register", "lock", "bank"].map(count), [8, 4, 2], "twice their weights");
+    assert_eq!(in_turn(&[(0, "never")], 1), None);
+}
+
+#[test]
 fn every_kind_in_the_table_is_one_of_its_family() {
     for (family, kinds) in tables::KINDS {
         for (_, name) in *kinds {
