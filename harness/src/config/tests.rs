@@ -1,5 +1,5 @@
 use super::checks::LARGEST_SEED;
-use labrys_nemesis::FaultKind;
+use labrys_nemesis::{Family, FaultKind};
 
 use super::*;
 
@@ -169,8 +169,14 @@ fn commands_are_lines_or_tables_and_are_there_where_they_are_asked_for() {
 
 #[test]
 fn all_stands_for_the_fault_kinds_that_the_testbed_supports() {
-    assert_eq!(kinds(&config("nemesis = ['all']")).len(), 10);
-    assert_eq!(kinds(&config("nemesis = ['all']\ntestbed = 'sim'")).len(), 8);
+    let left_out = |text: &str| -> Vec<Family> {
+        let kinds = config(text).fault_kinds().expect("known kinds");
+        let is_left_out = |family: &Family| kinds.iter().all(|kind| kind.family() != Some(*family));
+        Family::ALL.into_iter().filter(is_left_out).collect()
+    };
+    assert_eq!(left_out("nemesis = ['all']"), [Family::Restart]);
+    let real_only = Family::ALL.into_iter().filter(|family| family.needs_real_nodes());
+    assert_eq!(left_out("nemesis = ['all']\ntestbed = 'sim'"), Vec::from_iter(real_only));
 }
 
 #[test]
