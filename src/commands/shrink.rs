@@ -145,7 +145,8 @@ fn written(arguments: &Arguments, shrunk: &Shrunk, again: &Reproduction, wall_s:
     diagram::draw_failure(&shrunk.config, &picture)?;
     eprintln!("{}", shrunk.failure);
     eprintln!("before: {}\nafter:  {}", shrunk.before.in_words(), shrunk.after.in_words());
-    let end = if shrunk.is_minimal { "nothing left to try" } else { "stopped at --runs" };
+    let end =
+        if shrunk.is_minimal { "nothing left to try" } else { "the largest number of runs was reached" };
     eprintln!(
         "{} runs in {wall_s:.1} s, {end}; written to {} and {}",
         shrunk.runs,

@@ -2,6 +2,7 @@
 //!
 //! What they show decided the form:
 //! - An unknown case is an `error`. As `skipped` it would look harmless, while its exit code fails the job.
+//! - A known failure is `skipped`: it fails no job, and has not passed.
 //! - GitLab shows the text of an element and not its `message`, Jenkins shows both.
 //! - GitLab ignores a test if an earlier test has the same name, so names are unique.
 
@@ -45,6 +46,9 @@ fn problem(suite: &Suite, case: &Case) -> Markup {
     let meaning = meaning(&case.checker).map(|meaning| format!("\n\n{meaning}"));
     let text = suite.explanation(case) + &meaning.unwrap_or_default();
     match case.validity {
+        Some(Validity::Valid) if case.is_known_failure => {
+            html! { skipped message=(case.reason) { (case.reason) } }
+        }
         Some(Validity::Valid) => html! {},
         Some(Validity::Invalid) => html! { failure type="invalid" message=(case.reason) { (text) } },
         Some(Validity::Unknown) => html! { error type="unknown" message=(case.reason) { (text) } },

@@ -19,8 +19,10 @@ const CASES_SHOWN: usize = 5;
 /// The results as Markdown: first what is not valid, with its explanation.
 #[must_use]
 pub fn markdown(suites: &[Suite]) -> String {
-    let (valid, others): (Vec<&Suite>, Vec<&Suite>) =
-        suites.iter().partition(|suite| suite.validity() == Some(Validity::Valid));
+    let is_valid = |suite: &Suite| suite.validity() == Some(Validity::Valid);
+    let (valid, mut others): (Vec<&Suite>, Vec<&Suite>) =
+        suites.iter().partition(|suite| is_valid(suite) && !suite.has_known_failures());
+    others.sort_by_key(|suite| is_valid(suite));
     let mut text = String::new();
     for suite in others.iter().take(SUITES_SHOWN) {
         section(&mut text, suite);

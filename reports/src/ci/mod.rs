@@ -69,6 +69,8 @@ pub struct Case {
     pub evidence: String,
     /// Line of the suite's file with the event that the case is about; 1 if unknown.
     pub line: u64,
+    /// Whether it is a failure that was known before. It counts as valid, so that it fails no job, but is not shown as a success.
+    pub is_known_failure: bool,
 }
 
 impl Suite {
@@ -137,6 +139,10 @@ impl Suite {
         all?.into_iter().max()
     }
 
+    fn has_known_failures(&self) -> bool {
+        self.cases.iter().any(|case| case.is_known_failure)
+    }
+
     fn valid(&self) -> impl Iterator<Item = &Case> {
         self.cases.iter().filter(|case| case.validity == Some(Validity::Valid))
     }
@@ -147,7 +153,11 @@ impl Suite {
 
     /// `✗ INVALID: history.csv`.
     fn heading(&self) -> String {
-        format!("{}: {}", self.validity().map_or("✗ NO VERDICT", summary::word), self.name)
+        let word = match self.validity() {
+            Some(Validity::Valid) if self.has_known_failures() => "✓ NO NEW FAILURE",
+            validity => validity.map_or("✗ NO VERDICT", summary::word),
+        };
+        format!("{word}: {}", self.name)
     }
 
     /// Everything about a case that is not valid, as lines of plain text.
@@ -179,6 +189,7 @@ impl Case {
             reason: shortened(&clean(&reason.replace('\n', " ")), REASON_LIMIT),
             evidence: shortened(&evidence.join("\n"), EVIDENCE_LIMIT),
             line: 1,
+            is_known_failure: false,
         }
     }
 

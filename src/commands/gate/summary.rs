@@ -227,11 +227,11 @@ impl FailureKind<'_> {
         format!("{title}\n  {}\n{evidence}{}", self.reason, self.next_steps())
     }
 
-    /// A known failure is valid, so that it does not fail the job.
     fn case(&self, signature: &str) -> Case {
         let title = self.title(signature);
         if self.status == Status::Known {
-            return Case::new(self.violates, "", Some(Validity::Valid), &title, "");
+            let case = Case::new(self.violates, "", Some(Validity::Valid), &title, "");
+            return Case { is_known_failure: true, ..case };
         }
         // The evidence comes last, because long text is cut at its end.
         let evidence = format!("{title}\n{}{}", self.next_steps(), self.evidence());
@@ -241,7 +241,7 @@ impl FailureKind<'_> {
     fn title(&self, signature: &str) -> String {
         let FailureKind { runs, first_seed, .. } = self;
         let status = match (self.status, self.finding) {
-            (Status::Known, Some(finding)) => format!("known ({})", finding.ticket),
+            (Status::Known, Some(finding)) => format!("known until {} ({})", finding.expires, finding.ticket),
             (Status::Expired, Some(finding)) => {
                 format!("expired on {} ({})", finding.expires, finding.ticket)
             }

@@ -98,6 +98,19 @@ fn a_pipeline_gets_a_suite_for_each_campaign_in_which_only_new_failures_fail() {
 }
 
 #[test]
+fn a_pipeline_does_not_show_a_known_failure_as_a_success() {
+    let results = whole(vec![invalid(1, &["linearizable"])], &[("a/linearizable", 10)]);
+    let suites = Summary::of(&results, Vec::new()).suites(Path::new("gate.toml"));
+    let known = "known until 1970-01-11 (12): a/linearizable, runs: 1, first seed: 1";
+    let junit = labrys_reports::ci::junit(&suites);
+    assert!(junit.contains(&format!("<skipped message=\"{known}\">")), "{junit}");
+    assert!(junit.contains("failures=\"0\" errors=\"0\""), "{junit}");
+    let markdown = labrys_reports::ci::markdown(&suites);
+    assert!(markdown.starts_with("### ✓ NO NEW FAILURE: a\n") && markdown.contains(known), "{markdown}");
+    assert!(!markdown.contains("VALID"), "{markdown}");
+}
+
+#[test]
 fn a_new_failure_names_the_report_of_its_first_run_and_a_known_one_does_not() {
     let in_directory = |seed: u64| RunResult {
         run_directory: Some(format!("worker:/runs/{seed}").into()),
