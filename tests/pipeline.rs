@@ -332,17 +332,14 @@ fn a_project_that_follows_the_page_gets_a_failed_job_until_its_bug_is_fixed() {
     if !has("python3") {
         return;
     }
-    // A copy of the repository, as far as the page needs it.
     let directory = tempfile::tempdir().unwrap();
-    let project = directory.path().join("tests/sample");
-    fs::create_dir_all(&project).unwrap();
+    let project = directory.path();
     for file in ["register.py", "test_register.py"] {
         fs::copy(root().join("tests/sample").join(file), project.join(file)).unwrap();
     }
-    std::os::unix::fs::symlink(root().join("history"), directory.path().join("history")).unwrap();
     let job = |steps: &str| {
         let mut job = Command::new("sh");
-        job.args(["-e", "-c", steps]).current_dir(&project);
+        job.args(["-e", "-c", steps]).current_dir(project).env("LABRYS", root());
         finish(job.env("PATH", path_with_labrys()).env_remove("GITHUB_ACTIONS"))
     };
     let page = page();

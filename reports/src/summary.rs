@@ -157,7 +157,7 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
     } else {
         out.push('\n');
     }
-    if let Some(place) = place(proof.operation, facts.inputs.run) {
+    if let Some(place) = place(proof.operation, &facts.inputs) {
         let _ = writeln!(out, "  {place}");
     }
     if let Some(minimal) = &proof.minimal {

@@ -1,9 +1,9 @@
 //! What the evidence of a verdict points at in the history: it is only looked up here, not checked.
 
 use labrys_checker::verdict::{Evidence, NonLinearizable, PartitionVerdict, Validity, Verdict};
-use labrys_history::{Completion, History, Operation, Value};
+use labrys_history::{Completion, EventKind, History, Operation, Value};
 
-use crate::RunDescription;
+use crate::Inputs;
 use crate::describe::{clean, sentence, shortened};
 use crate::faults::Fault;
 
@@ -46,10 +46,21 @@ pub(crate) fn event_of(evidence: &Evidence) -> Option<u64> {
     }
 }
 
-/// What the number of an event means: `#6 is in line 7 of history.jsonl.` `None` if the lines of the file are not the events.
-pub(crate) fn place(event: u64, run: &RunDescription) -> Option<String> {
-    let file = &run.history;
-    (!file.is_empty()).then(|| format!("#{event} is in line {} of {}.", event.saturating_add(1), clean(file)))
+/// What the number of an event means: `#6 is in lines 7 and 9 of history.jsonl.` The second one has the result, if the event is an invocation. `None` if
+/// the lines of the file are not the events.
+pub(crate) fn place(event: u64, inputs: &Inputs<'_>) -> Option<String> {
+    let file = Some(&inputs.run.history).filter(|file| !file.is_empty())?;
+    let invocation = inputs.history.event(event).filter(|event| event.kind == EventKind::Invoke);
+    let completion = invocation.and_then(|invocation| {
+        let mut later = inputs.history.events().iter().skip_while(|other| other.index <= event);
+        later.find(|other| other.process == invocation.process)
+    });
+    let line = event.saturating_add(1);
+    let lines = match completion {
+        Some(completion) => format!("lines {line} and {}", completion.index + 1),
+        None => format!("line {line}"),
+    };
+    Some(format!("#{event} is in {lines} of {}.", clean(file)))
 }
 
 /// The faults that were active between the last operation that agrees with the others and the wrong one:

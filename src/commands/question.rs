@@ -198,8 +198,8 @@ impl Question {
         }
         if has_nil && is_doubtful && nil == Some("nothing there") {
             notes.push(
-                "reads of nil are taken to mean \"nothing was there\". One without an answer must be `info`, or have an error. In a test with a \
-                 recorder, `op.value = …` may be missing",
+                "reads of nil are taken to mean \"nothing was there\". If your test records nil for a read without an answer, or does not record \
+                 the result of a read, this verdict can be false: record the result, or `info`",
             );
         }
         if has_plain_failures {

@@ -207,7 +207,7 @@ fn meaning(checker: &str) -> Option<&'static str> {
 fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     let case = |part: &str, validity, reason: &str, evidence: &[&Evidence]| {
         let event = evidence.first().and_then(|evidence| event_of(evidence));
-        let place = event.and_then(|event| place(event, inputs.run));
+        let place = event.and_then(|event| place(event, inputs));
         let line = event.filter(|_| place.is_some()).map_or(1, |event| event.saturating_add(1));
         let words = in_words(evidence.iter().copied(), inputs.history);
         let evidence = place.into_iter().chain([words]).collect::<Vec<_>>().join("\n");
