@@ -5,9 +5,9 @@
 //! **Independent keys** may stand in the value, `[key value]`, as Jepsen's `independent` workloads write them.
 //!
 //! **`drain`** empties a queue, and returns all that it dequeued. Each value becomes a `dequeue` of a process of its own, which begins
-//! and ends with the drain: each took effect somewhere in that time. This never invents a violation, and can hide one: that the values
-//! of one drain came out in the wrong order, or that something was left in the queue. A drain that failed becomes nothing. One of which
-//! nobody knows becomes crashed dequeues, as many as there are values that it can have taken.
+//! and ends with the drain: each took effect somewhere in that time. One more `dequeue` found the queue empty. This can hide
+//! that the values of one drain came out in the wrong order. A drain that failed becomes nothing. One with an unknown outcome becomes crashed
+//! dequeues, as many as there are values that it can have taken.
 
 use rustc_hash::FxHashMap;
 
@@ -68,6 +68,11 @@ fn is_drain(event: &Event) -> bool {
     &*event.f == DRAIN && event.process.is_client()
 }
 
+/// The values that a drain returned, if its result lists them.
+fn drained(result: &Value) -> Option<&[Value]> {
+    if let Value::Set(values) = result { Some(values) } else { result.as_sequence() }
+}
+
 /// The events that take the place of others.
 #[derive(Default)]
 struct Drains {
@@ -87,7 +92,7 @@ impl Drains {
         for (invoked, completed) in operations(events, is_drain) {
             let taken = match completed.map(|completed| &events[completed]) {
                 Some(Event { kind: EventKind::Ok, value, .. }) => {
-                    value.as_sequence().unwrap_or_default().to_vec()
+                    drained(value).map(|values| [values, &[Value::Nil]].concat()).unwrap_or_default()
                 }
                 Some(Event { kind: EventKind::Fail, .. }) => Vec::new(),
                 _ => vec![Value::Nil; std::mem::take(&mut crashed_take)],
@@ -150,7 +155,7 @@ fn values_left(events: &[Event]) -> usize {
     }
     let taken = events.iter().filter(|event| event.kind == EventKind::Ok).map(|event| match &*event.f {
         "dequeue" => usize::from(!event.value.is_nil()),
-        DRAIN => event.value.as_sequence().unwrap_or_default().len(),
+        DRAIN => drained(&event.value).unwrap_or_default().len(),
         _ => 0,
     });
     left.saturating_sub(taken.sum())

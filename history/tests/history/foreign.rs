@@ -104,9 +104,11 @@ fn a_drain_is_read_as_dequeues_that_begin_and_end_with_it() {
         [
             "3 invoke dequeue nil",
             "4 invoke dequeue nil",
+            "5 invoke dequeue nil",
             "1 invoke enqueue 7",
             "3 ok dequeue 1",
             "4 ok dequeue 2",
+            "5 ok dequeue nil",
             "1 ok enqueue 7"
         ]
     );
