@@ -7,8 +7,8 @@
 //! Each value is written once, and this is enough for more: each level demands an order in which transactions commit, and says which transactions
 //! another one must have seen ([`Demand`]). A register then returned the last value among those, so that all others come before it, and a list
 //! all of them. Weak levels hold if these constraints do not contradict each other: O(n · sessions), or O(n²) where the order of sessions does not
-//! count and is violated. For the stronger ones an order is searched for, with a budget. A few levels are only compared with stronger ones of
-//! these: if those are violated, the answer is unknown. (Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019;
+//! count and is violated. For the stronger ones an order is searched for, with a budget. A few levels are only compared with these: if
+//! the stronger ones are violated and the weaker ones are not, the answer is unknown. (Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019;
 //! Møldrup and Pavlogiannis, "AWDIT: an optimal weak database isolation tester", PLDI 2025; for lists: Cerone, Bernardi and Gotsman 2015, with all
 //! appends that are visible in place of the last write)
 
@@ -89,7 +89,7 @@ pub(super) fn decide(
     }
     let levels = DECIDED.iter().map(|&(name, demand, order)| (Level::of_table(name), demand, order));
     let including: Vec<(Level, Demand, Order)> =
-        levels.filter(|(other, ..)| other.included().contains(level)).collect();
+        levels.clone().filter(|(other, ..)| other.included().contains(level)).collect();
     let is_shown =
         |(other, demand, _): &(Level, Demand, Order)| *demand == Demand::Serial && !doubtful.contains(*other);
     // Transactions on lists are serializable if no cycle says otherwise.
@@ -108,6 +108,13 @@ pub(super) fn decide(
         }
         doubtful = doubtful.union(Levels::of([other]).with_stronger());
     }
+    if let Some((_, demand, order)) = levels.clone().rfind(|(other, ..)| level.included().contains(*other))
+        && let Some(violation) =
+            (Question { isolation, lists, demand }).violation(order, transactions, meter)?
+    {
+        findings.violation = Some(violation);
+        return Ok(());
+    }
     let why = "levels that include it are violated, and whether it is violated itself is not decided";
     findings.give_up(Levels::of([level]), why.to_owned());
     Ok(())
@@ -121,13 +128,18 @@ struct Question<'q> {
 }
 
 impl Question<'_> {
-    /// What shows that they have not. If they have it with the order of sessions, which takes less time to find out, they have it without.
+    /// What shows that they have not. If they have it with the order of real time or of sessions, which takes less time to find out, they have it
+    /// without.
     fn violation(
         &self,
         order: Order,
         transactions: &mut Transactions<'_>,
         meter: &Meter<'_>,
     ) -> Result<Option<Evidence>, Exhausted> {
+        let is_searched = matches!(self.demand, Demand::ExclusiveSnapshot | Demand::Serial);
+        if is_searched && self.lists.is_none() && self.has_order_soon(transactions, meter)? {
+            return Ok(None);
+        }
         match self.violation_in(order.max(Order::Process), transactions, meter)? {
             Some(_) if order == Order::Data => self.violation_in(order, transactions, meter),
             found => Ok(found),
@@ -142,12 +154,6 @@ impl Question<'_> {
         meter: &Meter<'_>,
     ) -> Result<Option<Evidence>, Exhausted> {
         let accesses = accesses(transactions, self.lists, order);
-        if order == Order::Realtime
-            && self.lists.is_none()
-            && self.has_order_soon(transactions, &accesses, meter)?
-        {
-            return Ok(None);
-        }
         let mut constraints = match self.demand {
             Demand::MonotonicView => of_views(&accesses, false),
             Demand::Atomic => {
@@ -207,12 +213,8 @@ impl Question<'_> {
 
     /// Whether an order that real time allows is found almost without second attempts. Then nothing contradicts the level, and nothing needs an
     /// explanation.
-    fn has_order_soon(
-        &self,
-        transactions: &Transactions<'_>,
-        accesses: &Accesses,
-        meter: &Meter<'_>,
-    ) -> Result<bool, Exhausted> {
+    fn has_order_soon(&self, transactions: &Transactions<'_>, meter: &Meter<'_>) -> Result<bool, Exhausted> {
+        let accesses = &accesses(transactions, None, Order::Realtime);
         let are_unknown = (0..accesses.number()).filter(|operation| !accesses.is_known(*operation));
         if are_unknown.count() > FEW_UNKNOWN {
             return Ok(false);

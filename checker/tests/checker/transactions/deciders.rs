@@ -83,6 +83,15 @@ fn long_fork_lost_update_and_write_skew_separate_the_strong_levels() {
 }
 
 #[test]
+fn a_level_without_a_decider_is_violated_if_a_weaker_one_is() {
+    let (parallel, atomic) = ("parallel-snapshot-isolation", "update-atomic");
+    assert_levels(LISTS, "ax1 ay1, rx1 ry", &[], &[parallel, atomic], &[]);
+    assert_levels(REGISTERS, "wx1, rx1 wx2, rx2 wy1, ry1 rx1", &[], &[parallel], &[atomic]);
+    // Both allow a long fork.
+    assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &[], &[], &[parallel, atomic]);
+}
+
+#[test]
 fn appends_that_no_read_shows_exclude_each_other_too() {
     // Each missed an append of the other, and both appended to x: one of them must have begun when the other one had ended.
     assert_levels(LISTS, "ry ax1 az1, rz ax2 ay1", &["prefix"], &["snapshot-isolation"], &[]);
