@@ -48,6 +48,11 @@ fn cases() -> Vec<Case> {
     let several = format!(
         "{joined}{{:process 3 :type :invoke :f :read :value nil :time 2}}\n{{:process 3 :type :ok :f :read :value 1 :time 5}}\n"
     );
+    let old_list = edn("0 txn [[:append :x 1]]; 1 txn [[:r :x nil]] → [[:r :x [9 1]]]");
+    // The reader began first, and saw only the second append.
+    let fractured_list = "{:type :invoke :process 1 :f :txn :value [[:r :y nil] [:r :x nil]]}\n".to_owned()
+        + &edn("0 txn [[:append :x 1] [:append :y 1]]")
+        + "{:type :ok :process 1 :f :txn :value [[:r :y []] [:r :x [1]]]}\n";
     let drained = |last: &str| edn(&format!("0 enqueue 1; 0 enqueue 2; 1 drain nil → {last}; 1 dequeue nil"));
     let skew = edn(
         "0 txn [[:append :x 1] [:r :y nil]] → [[:append :x 1] [:r :y []]]; 1 txn [[:append :y 1] [:r :x nil]]",
@@ -120,6 +125,9 @@ fn cases() -> Vec<Case> {
             0,
             "the transactions violate repeatable-read",
         ),
+        ("fractured.edn", fractured_list, "", 1, "satisfy: monotonic-atomic-view, strong-read-committed;"),
+        ("old-list.edn", old_list.clone(), "", 0, "assumes that key :x held 9 before the first transaction"),
+        ("old-list-none.edn", old_list, "--initial nil", 1, "garbage-read"),
         ("stale-txn.edn", stale_transaction.clone(), "", 1, "INVALID"),
         ("stale-model.edn", stale_transaction.clone(), "--model rw-register", 1, "must have seen T2"),
         ("stale-level.edn", stale_transaction, "--consistency serializable", 0, "valid"),

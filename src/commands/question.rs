@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow, bail};
 use labrys_checker::linearizable::{INITIAL, Initial, NEVER_OBSERVED};
 use labrys_checker::models::{self, ModelChoiceError};
 use labrys_checker::specifications::Specification;
-use labrys_checker::transactions::consistency::Level;
+use labrys_checker::transactions::consistency::{Level, Levels};
 use labrys_checker::transactions::sessions::{Guarantee, Sessions};
 use labrys_checker::transactions::{AnomaliesFirst, DataModel};
 use labrys_checker::verdict::{CheckVerdict, PartitionVerdict, Validity, Verdict};
@@ -40,6 +40,8 @@ impl Reading {
 /// What a check may use that is only for a note.
 const TIME_FOR_NOTE: Duration = Duration::from_secs(1);
 const MEMORY_FOR_NOTE_BYTES: usize = 256 << 20;
+/// With more events, a note that needs several checks would take longer than the verdict is worth waiting for.
+const EVENTS_FOR_NOTE: usize = 50_000;
 
 /// The word for an unknown initial value.
 const UNKNOWN: &str = "unknown";
@@ -171,7 +173,8 @@ impl Question {
         let notes = model.into_iter().chain(self.taken_to_be_there(verdict));
         let notes = notes.chain(self.note_on_initial(history, verdict));
         let notes =
-            notes.chain(self.notes_on_isolation(verdict)).chain(self.note_on_sessions(history, verdict));
+            notes.chain(self.notes_on_isolation(verdict)).chain(self.note_on_levels(history, verdict));
+        let notes = notes.chain(self.note_on_sessions(history, verdict));
         notes.chain(self.notes_on_conventions(history, verdict)).collect()
     }
 
@@ -237,6 +240,12 @@ impl Question {
             let (violated, level) = (violated.join(" and "), isolation.level);
             notes.push(format!("the transactions violate {violated}, but no violation of {level} was found"));
         }
+        let held = statistic(Isolation::HELD_BEFORE).and_then(serde_json::Value::as_str);
+        if let Some(held) = held.filter(|_| verdict.validity == Validity::Valid) {
+            notes.push(format!(
+                "the verdict assumes that {held} before the first transaction, because no transaction wrote that. Use --initial nil if nothing was there"
+            ));
+        }
         let unordered = statistic("unordered-values").and_then(serde_json::Value::as_u64).unwrap_or(0);
         let is_registers = isolation.data == DataModel::RwRegister;
         if unordered > 0 && is_registers && verdict.validity != Validity::Valid {
@@ -246,6 +255,34 @@ impl Question {
             ));
         }
         notes
+    }
+
+    /// The strongest isolation levels that hold, if the one that was asked for does not. Anomalies alone do not show that, so each level is checked.
+    fn note_on_levels(&self, history: &History, verdict: &Verdict) -> Option<String> {
+        let check = verdict.checks.iter().find(|check| check.checker == Isolation::NAME)?;
+        if check.validity != Validity::Invalid || history.events().len() > EVENTS_FOR_NOTE {
+            return None;
+        }
+        let (asked, started) = (self.isolation(), Instant::now());
+        let (mut satisfied, mut undecided) = (Levels::default(), Levels::default());
+        // The stronger ones first: what they include needs no check.
+        for level in Vec::from_iter(asked.level.included().iter()).into_iter().rev() {
+            if satisfied.contains(level) || check.evidence.iter().any(|found| level.is_violated_by(found)) {
+                continue;
+            }
+            let config = CheckConfig::default().with(Isolation { level, ..asked.clone() });
+            let verdict = (started.elapsed() < TIME_FOR_NOTE).then(|| self.checked_for_note(history, config));
+            match verdict.flatten().map_or(Validity::Unknown, |verdict| verdict.validity) {
+                Validity::Valid => satisfied = satisfied.union(level.included()),
+                Validity::Unknown => undecided = undecided.union(Levels::of([level])),
+                Validity::Invalid => {}
+            }
+        }
+        let parts =
+            [("the strongest levels that the transactions satisfy", satisfied), ("not decided", undecided)];
+        let parts = parts.into_iter().filter(|(_, levels)| !levels.is_empty());
+        let parts = parts.map(|(what, levels)| format!("{what}: {}", levels.strongest().names().join(", ")));
+        (!satisfied.is_empty()).then(|| parts.collect::<Vec<_>>().join("; "))
     }
 
     /// The strongest guarantees that hold for single reads and writes, if they are more than what was asked for, or less than linearizability.

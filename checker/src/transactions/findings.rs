@@ -27,6 +27,8 @@ pub(super) struct Findings {
     pub is_related: bool,
     /// The number of written values whose place among the others of their key is unknown.
     pub unordered: usize,
+    /// The first value that was read though no transaction wrote it, and was taken to be there before: `key 3 held 7`.
+    pub held_before: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -108,13 +110,14 @@ impl Findings {
         let numbers: serde_json::Map<String, serde_json::Value> =
             self.cases.iter().map(|(anomaly, cases)| (anomaly.to_string(), cases.number.into())).collect();
         let weakest = violated.weakest();
-        let statistics = statistics(vec![
+        let mut statistics = statistics(vec![
             ("level", json!(level.name())),
             ("anomalies", numbers.into()),
             ("not", json!(weakest.names())),
             ("also-not", json!(violated.without(weakest).names())),
             ("unordered-values", json!(self.unordered)),
         ]);
+        statistics.extend(self.held_before.map(|held| (Isolation::HELD_BEFORE.to_owned(), held.into())));
         let anomalies = self.cases.into_iter().flat_map(|(_, cases)| cases.shown).map(Evidence::Anomaly);
         CheckVerdict {
             checker: Isolation::NAME.to_owned(),
@@ -126,14 +129,14 @@ impl Findings {
         }
     }
 
-    /// Which levels are violated and which are not, and the worst case of those that violate `level`.
+    /// Which levels the anomalies violate and which they do not, and the worst case of those that violate `level`.
     fn reason(&self, level: Level, violated: Levels) -> String {
         let names: Vec<String> = self.cases.iter().map(|(anomaly, _)| anomaly.to_string()).collect();
         let weakest = violated.weakest().names().join(" and ");
         let left = level.included().without(violated).without(self.undecided).strongest().names();
         let left = match left.as_slice() {
             [] => String::new(),
-            names => format!(" No violation of {} was found.", names.join(" or ")),
+            names => format!(" This alone does not violate {}.", names.join(" or ")),
         };
         let what =
             self.worst(level).map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));

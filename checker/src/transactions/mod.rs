@@ -159,6 +159,9 @@ impl Isolation {
     /// The name of this checker.
     pub const NAME: &'static str = "isolation";
 
+    /// The statistic that names a value which no transaction wrote, if the initial values are not known.
+    pub const HELD_BEFORE: &'static str = "held-before";
+
     /// Whether transactions on such data are strictly serializable, if nothing was there before.
     #[must_use]
     pub fn of(data: DataModel) -> Isolation {
@@ -205,6 +208,16 @@ impl Isolation {
         let lists = has_lists.then(|| Lists::infer(transactions, is_initial_known, findings));
         let accesses = within::accesses(transactions, is_initial_known, findings);
         within::find_lost_updates(transactions, &accesses, findings);
+        if !is_initial_known && findings.held_before.is_none() {
+            let unwritten = transactions.versions.iter().find(|version| version.writer == history::NONE);
+            findings.held_before = unwritten.map(|version| {
+                format!(
+                    "key {} held {}",
+                    transactions.keys[version.key as usize],
+                    explain::brief(version.value)
+                )
+            });
+        }
         let mut edges = Edges::new(transactions.operations.len());
         if let Some(lists) = &lists {
             // The graph needs the memory.
