@@ -11,6 +11,7 @@ use labrys_checker::models::{Lease, MODELS};
 use labrys_checker::specifications::SPECIFICATIONS;
 use labrys_checker::statistics::Statistics;
 use labrys_checker::transactions::DataModel;
+use labrys_checker::transactions::consistency::{LEVELS, LevelRow};
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_checker::{Budget, Isolation, check};
@@ -46,15 +47,19 @@ fn after_help() -> String {
     fn list(rows: impl Iterator<Item = (&'static str, &'static str)>) -> String {
         rows.map(|(name, description)| format!("  {name:21}{description}\n")).collect()
     }
+    let in_a_row = |levels: &[LevelRow]| {
+        format!("  {}\n", levels.iter().map(|level| level.name).collect::<Vec<_>>().join(", "))
+    };
     format!(
         "Formats:\n{}\nFields of json and csv, with other names for each. Case, `_` and `-` do not matter:\n{}\nModels:\n{}{}\n\
-         Specifications that are weaker or of several objects, also for --model:\n{}\nGuarantees for single reads and \
-         writes of registers (--consistency):\n{}\n{EXAMPLES}",
+         Specifications that are weaker or of several objects, also for --model:\n{}\nIsolation levels of transactions (--consistency), \
+         weaker ones first:\n{}\nGuarantees for single reads and writes of registers (--consistency):\n{}\n{EXAMPLES}",
         list(Format::ALL.iter().map(|format| (format.name(), format.description()))),
         list(names_of_fields()),
         list(MODELS.iter().map(|model| (model.name, model.description))),
         list(DataModel::ALL.into_iter().map(|data| (data.name(), data.description()))),
         list(SPECIFICATIONS.iter().map(|row| (row.name, row.description))),
+        LEVELS.chunks(3).map(in_a_row).collect::<String>(),
         list(Guarantee::ALL.into_iter().map(|guarantee| (guarantee.name(), guarantee.description())))
     )
 }

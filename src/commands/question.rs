@@ -271,7 +271,8 @@ impl Question {
                 continue;
             }
             let config = CheckConfig::default().with(Isolation { level, ..asked.clone() });
-            let verdict = (started.elapsed() < TIME_FOR_NOTE).then(|| self.checked_for_note(history, config));
+            let verdict =
+                (started.elapsed() < TIME_FOR_NOTE).then(|| self.checked_for_note(history, config, started));
             match verdict.flatten().map_or(Validity::Unknown, |verdict| verdict.validity) {
                 Validity::Valid => satisfied = satisfied.union(level.included()),
                 Validity::Unknown => undecided = undecided.union(Levels::of([level])),
@@ -304,7 +305,11 @@ impl Question {
             guarantee: Guarantee::CausalConvergence,
         };
         // An error only says that some value was written twice.
-        let holding = strongest(&self.checked_for_note(history, CheckConfig::default().with(sessions))?)?;
+        let holding = strongest(&self.checked_for_note(
+            history,
+            CheckConfig::default().with(sessions),
+            Instant::now(),
+        )?)?;
         Some(format!("the operations are not linearizable, but satisfy {holding}"))
     }
 
@@ -318,7 +323,7 @@ impl Question {
         let found = first_found(&history.operations())?;
         let text = found.to_string();
         let config = CheckConfig::linearizable(&self.model, Some(found)).ok()?;
-        let is_valid = self.checked_for_note(history, config)?.validity == Validity::Valid;
+        let is_valid = self.checked_for_note(history, config, Instant::now())?.validity == Validity::Valid;
         let option = word(&text);
         is_valid.then(|| {
             format!(
@@ -327,9 +332,13 @@ impl Question {
         })
     }
 
-    /// The verdict of a check that is only for a note, if it can be had soon.
-    fn checked_for_note(&self, history: &History, config: CheckConfig<'_>) -> Option<Verdict> {
-        let started = Instant::now();
+    /// The verdict of a check that is only for a note, if it can be had soon after the note was `started`.
+    fn checked_for_note(
+        &self,
+        history: &History,
+        config: CheckConfig<'_>,
+        started: Instant,
+    ) -> Option<Verdict> {
         let clock = || started.elapsed();
         let budget = Budget::unlimited()
             .with_time_limit(&clock, TIME_FOR_NOTE)
