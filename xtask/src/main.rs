@@ -48,6 +48,10 @@ const FOR_TESTS: &[Package] = &[
 const SERVICES_FOR_TESTS: &[Package] =
     &[Package { name: "openssh-server", program: "sshd", need: "tests of nodes on other machines" }];
 
+/// What `--all` adds: the campaign of every defect on real nodes, 24 runs in a row, and many more random inputs for the readers.
+const FOR_ALL_TESTS: [(&str, &str); 3] =
+    [("LABRYS_TEST_ALL", "1"), ("LABRYS_CONSECUTIVE_RUNS", "24"), ("LABRYS_READER_CASES", "10000")];
+
 fn main() -> ExitCode {
     match run() {
         Ok(code) => code,
@@ -103,7 +107,7 @@ fn test(args: &[String]) -> Result<()> {
     setup(true)?;
     let mut command = cargo(&["test", "--workspace", "--no-fail-fast"]);
     if args.iter().any(|argument| argument == "--all") {
-        command.env("LABRYS_TEST_ALL", "1");
+        command.envs(FOR_ALL_TESTS);
     }
     command.args(args.iter().filter(|argument| *argument != "--all"));
     succeed(&mut command)

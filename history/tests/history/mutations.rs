@@ -99,10 +99,10 @@ fn mutate(text: &mut Vec<u8>, mutation: &Mutation) {
     }
 }
 
-/// How many texts each test draws; `PROPTEST_CASES` asks for a longer run.
+/// How many texts each test draws; `LABRYS_READER_CASES` asks for a longer run.
 #[expect(clippy::disallowed_methods, reason = "what is tested does not depend on it")]
 fn cases() -> u32 {
-    std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(700)
+    std::env::var("LABRYS_READER_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(700)
 }
 
 proptest! {
