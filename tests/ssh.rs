@@ -341,7 +341,7 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
     machines
         .run(&format!("heal {}", run.directory))
         .expect_code(ENVIRONMENT)
-        .expect_words(&["still under way"]);
+        .expect_words(&["has not ended"]);
     run.kill();
     heal(&run, case);
 

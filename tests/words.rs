@@ -1,4 +1,4 @@
-//! The pages for users and `--help` use plain words: no sentence has one of a list that readers had to guess. The program accepts the commands
+//! The pages for users, `--help`, errors and reports use plain words: no sentence has one of a list that readers had to guess. The program accepts the commands
 //! of the pages.
 
 mod common;
@@ -9,13 +9,31 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use common::{finish, path_with_labrys, root, run};
+use proc_macro2::{TokenStream, TokenTree};
+use walkdir::WalkDir;
 
 /// Words of our own where the field has a term, and others that hide who does something.
 const FORBIDDEN: &str = "\
     bite bites bitten rot rots rotten leap leaps deaf mute muffle muffled accuse accuses accused hunt \
     hunts folder folders mend mends mended struck strike strikes trouble troubles hear hears heard \
     nobody somebody everybody whoever witness anew meanwhile dies dead death told tells seam lull starve \
-    starved believes toothless";
+    starved believes toothless judge judges judged overtaken";
+
+/// The same for several words.
+const FORBIDDEN_PHRASES: [&str; 12] = [
+    "legal order",
+    "leads nowhere",
+    "trial round",
+    "clean store",
+    "in force",
+    "at work",
+    "under way",
+    "stands still",
+    "ended by itself",
+    "cut short",
+    "aimed at",
+    "no order explains",
+];
 
 /// The text of a page without code, links and what commands have written into it.
 fn prose(page: &str) -> String {
@@ -44,7 +62,12 @@ fn forbidden_in(name: &str, text: &str) -> Vec<String> {
     for (number, line) in text.lines().enumerate() {
         let words =
             line.split(|letter: char| !letter.is_alphanumeric() && letter != '-').map(str::to_lowercase);
-        let wrong = words.filter(|word| FORBIDDEN.split(' ').any(|forbidden| forbidden == word));
+        let words: Vec<String> = words.collect();
+        let in_a_row = format!(" {} ", words.join(" "));
+        let wrong = FORBIDDEN
+            .split(' ')
+            .chain(FORBIDDEN_PHRASES)
+            .filter(|word| in_a_row.contains(&format!(" {word} ")));
         found.extend(wrong.map(|word| format!("{name}:{}: `{word}` in: {}", number + 1, line.trim())));
     }
     found
@@ -90,6 +113,46 @@ fn pages_for_users_have_no_word_of_the_list() {
     let found: Vec<String> = all_pages().iter().flat_map(of_page).collect();
     assert!(found.is_empty(), "{found:#?}");
     assert_eq!(forbidden_in("x", &prose("a fault bites `rot` [x](dead)")).len(), 1);
+}
+
+/// The string literals of Rust code, without its tests. Of attributes, only the messages of errors count.
+fn literals(code: TokenStream, found: &mut Vec<String>) {
+    let mut is_attribute = false;
+    for token in code {
+        match &token {
+            TokenTree::Group(group) if !is_attribute || group.stream().to_string().starts_with("error") => {
+                literals(group.stream(), found);
+            }
+            TokenTree::Literal(literal) => found.push(literal.to_string()),
+            _ => {}
+        }
+        is_attribute = matches!(&token, TokenTree::Punct(sign) if "#!".contains(sign.as_char()))
+            && (is_attribute || token.to_string() == "#");
+    }
+}
+
+#[test]
+fn no_message_in_the_code_has_a_word_of_the_list() {
+    let is_other = |name: &str| {
+        ["target", "tests", "tests.rs", "testing", "fake.rs"].contains(&name) || name.starts_with('.')
+    };
+    let entries = WalkDir::new(root()).min_depth(1).sort_by_file_name().into_iter();
+    let (mut found, mut sentences) = (Vec::new(), 0);
+    for entry in entries.filter_entry(|entry| !is_other(&entry.file_name().to_string_lossy())) {
+        let path = entry.unwrap().into_path();
+        if path.extension().is_none_or(|ending| ending != "rs") {
+            continue;
+        }
+        let (code, mut texts) = (fs::read_to_string(&path).unwrap(), Vec::new());
+        literals(code.split("#[cfg(test)]\nmod tests {").next().unwrap().parse().unwrap(), &mut texts);
+        // A single word is a name, and so is what stands in braces.
+        for text in texts.iter().filter(|text| text.contains(' ')) {
+            let text: String = text.split(['{', '}']).step_by(2).collect();
+            found.extend(forbidden_in(&path.display().to_string(), &text));
+            sentences += 1;
+        }
+    }
+    assert!(found.is_empty() && sentences > 2_000, "{sentences} texts: {found:#?}");
 }
 
 #[test]

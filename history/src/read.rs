@@ -403,7 +403,7 @@ impl<'a> Reader<'a> {
         self.remark(left_out.remark("`info` events of clients that had nothing open, which were left out"));
         self.warnings.sort_by_key(|warning| (warning.location.line, warning.location.column));
         if events.is_empty() {
-            self.warn(0, "there is no event in this file");
+            self.warn(0, "this file has no events");
         }
         Ok(History::from_validated(events))
     }

@@ -185,7 +185,7 @@ impl Observation {
             Effect::MemberChanged { before, after } => format!("{node}: {before}, then {after}"),
             Effect::LeadershipMoved { from, to } if from != to => format!("leadership from {from} to {to}"),
             Effect::CpuThrottled { times, used_ms, within_ms, .. } => {
-                format!("{node}: {used_ms} ms of a processor in {within_ms} ms, kept from more {times} times")
+                format!("{node}: {used_ms} ms of a CPU in {within_ms} ms, kept from more {times} times")
             }
             Effect::MemoryRefused { times: times @ 1.., .. } => {
                 format!("{node}: refused memory {times} times")

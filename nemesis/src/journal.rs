@@ -37,7 +37,7 @@ written_as_text!(RunTag);
 
 /// A run tag that cannot be one.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("`{0}` is no run tag: 1 to 20 ASCII letters, digits, - or _")]
+#[error("`{0}` is not a run tag: 1 to 20 ASCII letters, digits, - or _")]
 pub struct BadRunTag(pub String);
 
 impl FromStr for RunTag {

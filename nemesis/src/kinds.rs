@@ -294,7 +294,7 @@ mod tests {
             ("partition-ring:leader", "chooses its nodes itself"),
             ("kill-rolling:leader", "chooses its nodes itself"),
             ("none:leader", "chooses its nodes itself"),
-            ("kill:leader +", "`leader +` is no target"),
+            ("kill:leader +", "`leader +` is not a target"),
         ] {
             let error = kind.parse::<FaultKind>().unwrap_err();
             assert!(error.contains(problem), "{error}");

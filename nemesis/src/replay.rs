@@ -126,7 +126,7 @@ impl FaultList {
             return None;
         };
         let is_there = usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
-        (!is_there).then(|| format!("after: there is no other fault {other} among the {}", self.0.len()))
+        (!is_there).then(|| format!("after: fault {other} is not another one of the {}", self.0.len()))
     }
 
     /// The families of these faults.
@@ -260,7 +260,7 @@ drift-percent = -50
         let after = Some(Happening::FaultUndone(3));
         list.0[2] = TimedFault { after, ..TimedFault::at(70, 5, Fault::Kill { target: Target::All }) };
         let problem = list.first_out_of_range().unwrap();
-        assert!(problem.contains("after: there is no other fault 3 among the 3"), "{problem}");
+        assert!(problem.contains("after: fault 3 is not another one of the 3"), "{problem}");
     }
 
     #[test]

@@ -165,7 +165,8 @@ impl FromStr for Target {
 
     fn from_str(text: &str) -> Result<Target, String> {
         const EXAMPLES: &str = "leader, one of followers, minority without leader, n1 + n2";
-        let failed = |problem: String| format!("`{text}` is no target: {problem} (for example: {EXAMPLES})");
+        let failed =
+            |problem: String| format!("`{text}` is not a target: {problem} (for example: {EXAMPLES})");
         let mut tokens = Tokens { tokens: tokens_of(text).map_err(failed)?, depth: 0 };
         let target = tokens.target().map_err(failed)?;
         match tokens.tokens.pop() {
@@ -253,11 +254,11 @@ fn word_or_name(word: &str) -> Result<Target, String> {
         return Ok(target);
     }
     match word.strip_prefix('#') {
-        None if word.contains('#') => Err(format!("`{word}` is no name")),
+        None if word.contains('#') => Err(format!("`{word}` is not a name")),
         None => Ok(Target::Named(vec![word.to_owned()])),
         Some(digits) => match digits.parse() {
             Ok(number) if number > 0 => Ok(Target::Numbers(vec![number])),
-            _ => Err(format!("`{word}` is no number of a node, of which the first is #1")),
+            _ => Err(format!("`{word}` is not a number of a node, of which the first is #1")),
         },
     }
 }

@@ -182,7 +182,7 @@ pub static MODELS: &[ModelEntry] = &[
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ModelChoiceError {
     /// None of that name.
-    #[error("there is no model {name:?}; there are {}", known_names())]
+    #[error("unknown model {name:?}. Use one of {}", known_names())]
     UnknownModel {
         /// The name that was asked for.
         name: String,

@@ -127,7 +127,7 @@ impl FaultDriver {
     pub fn perform(&self, op: &Op) -> (Value, Option<Value>) {
         let step = step_of(&op.value).and_then(|(id, action)| Some((action, self.planned.get(&id)?)));
         let Some((action, planned)) = step else {
-            return (op.value.clone(), Some(Value::from("this is no step of the plan")));
+            return (op.value.clone(), Some(Value::from("this is not a step of the plan")));
         };
         let mut state = lock(&self.state);
         let resolved = match state.injected.get(&planned.id) {

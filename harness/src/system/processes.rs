@@ -62,7 +62,7 @@ fn environments_signal(number: i32) -> Option<&'static str> {
     Some(match Signal::try_from(number).ok()? {
         Signal::SIGKILL => "another process killed it, or the machine ran out of memory",
         Signal::SIGXFSZ => "a file grew beyond a limit of this machine",
-        Signal::SIGXCPU => "it used more processor time than a limit of this machine allows",
+        Signal::SIGXCPU => "it used more CPU time than a limit of this machine allows",
         Signal::SIGTERM | Signal::SIGINT | Signal::SIGHUP | Signal::SIGQUIT => "another process ended it",
         _ => return None,
     })

@@ -256,7 +256,7 @@ impl<'a> Trial<'a> {
             }
             if Instant::now() >= deadline {
                 return limited(
-                    "no node says that it leads, so faults cannot be aimed at a leader. Add `leads`, a command that succeeds on the leader",
+                    "no node says that it leads, so faults cannot target a leader. Add `leads`, a command that succeeds on the leader",
                 );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;

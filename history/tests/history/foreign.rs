@@ -170,7 +170,7 @@ fn the_format_is_found_out_from_the_content() {
         assert_eq!(report.format, format, "{text}");
         let is_empty = report.history.events().is_empty();
         let last = report.warnings.last().map(|warning| warning.message.as_str());
-        assert_eq!(is_empty, last == Some("there is no event in this file"), "{text}");
+        assert_eq!(is_empty, last == Some("this file has no events"), "{text}");
     }
     for format in Format::ALL.iter().filter(|format| format.name() != "parquet") {
         let report = read_bytes(format.example().as_bytes(), "x", ReadOptions::default()).unwrap();

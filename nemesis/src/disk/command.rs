@@ -63,10 +63,7 @@ impl FromStr for DiskKind {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let known = DiskKind::ALL.into_iter().find(|kind| kind.to_string() == text);
         known.ok_or_else(|| {
-            format!(
-                "there is no disk `{text}`; known: {}",
-                DiskKind::ALL.map(|kind| kind.to_string()).join(", ")
-            )
+            format!("unknown disk `{text}`; known: {}", DiskKind::ALL.map(|kind| kind.to_string()).join(", "))
         })
     }
 }

@@ -35,7 +35,7 @@ pub(super) trait Medium {
 #[allow(clippy::disallowed_methods, reason = "looking for commands is what this process is for")]
 pub fn run_disk(command_file: &Path) -> Result<(), FileError> {
     let first: Option<DiskCommand> = take_command(command_file)?;
-    let first = first.ok_or_else(|| FileError::new(command_file, "there is no such file"))?;
+    let first = first.ok_or_else(|| FileError::new(command_file, "the file is missing"))?;
     let mut disk = mount(command_file, &first).map_err(|error| FileError::new(&first.directory, error))?;
     let mut answered = DiskAnswer { process: Some(this_process()), ..DiskAnswer::default() };
     let mut next = Some(first);

@@ -108,7 +108,7 @@ impl Libfaketime {
     pub fn prepare(&self, program: &Path) -> std::io::Result<()> {
         if !self.library.is_file() {
             let library = self.library.display();
-            let detail = format!("there is no libfaketime at {library}: {LIBFAKETIME_FIX}");
+            let detail = format!("libfaketime is missing at {library}: {LIBFAKETIME_FIX}");
             return Err(Error::new(ErrorKind::NotFound, detail));
         }
         if is_statically_linked(program)? {

@@ -82,7 +82,7 @@ fn a_program_that_cannot_load_the_library_is_refused_before_anything_is_changed(
     };
     let refusal = means.prepare(Path::new("sh")).unwrap_err().to_string();
     assert!(
-        refusal.contains("no libfaketime at") && refusal.contains("apt-get install faketime"),
+        refusal.contains("libfaketime is missing at") && refusal.contains("apt-get install faketime"),
         "{refusal}"
     );
     let means = Libfaketime { library: static_program.clone(), ..means };

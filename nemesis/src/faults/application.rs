@@ -123,7 +123,7 @@ impl Injector for Application {
 
 fn known<'a>(node: &Node<'a>) -> Result<(&'a str, &'a NodeCommand), Problem> {
     let Fault::Application { command, .. } = &node.fault.resolved else {
-        return Err("this is no command".into());
+        return Err("this is not a command".into());
     };
     let commands = node.engine.daemons.get(node.name).and_then(|daemon| daemon.commands.as_ref());
     let unknown = || format!("it is not known how to run the command `{}`", command.key());

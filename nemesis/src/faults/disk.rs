@@ -82,7 +82,7 @@ impl fmt::Display for DiskFault {
             DiskFault::SyncsFail => "syncs fail",
             DiskFault::NextReadFails => "one read fails",
             DiskFault::NextWriteFails => "one write fails",
-            DiskFault::Truncate => "one file cut short",
+            DiskFault::Truncate => "one file truncated",
             DiskFault::StaleChunk => "a part of a file as it was before",
             DiskFault::SwapChunks => "two parts of a file swapped",
         })

@@ -48,7 +48,7 @@ pub(crate) struct StepReport {
     pub daemons: BTreeMap<String, DaemonSpec>,
 }
 
-const NO_SUCH_NODE: &str = "there is no such node";
+const NO_SUCH_NODE: &str = "unknown node";
 
 impl Engine {
     pub(crate) fn host(&self, name: &str) -> Result<&dyn Host, Problem> {

@@ -43,7 +43,7 @@ impl Injector for Links {
     fn verify(&self, node: &Node<'_>) -> Done {
         for part in parts(node)? {
             if !part.read(node)?.does(&part.wanted) {
-                return Err(format!("not all of its rules are in force in the table `{}`", part.table).into());
+                return Err(format!("not all of its rules are active in the table `{}`", part.table).into());
             }
             let senders: BTreeSet<IpAddr> = part.wanted.iter().map(|wanted| wanted.source).collect();
             for sender in senders {

@@ -359,7 +359,7 @@ mod tests {
         for (fault, expected) in [
             (clock(ClockChange::DriftPercent(9_901)), "drift-percent: 9901 is not between -100 and 9900"),
             (clock(ClockChange::DriftPercent(-101)), "drift-percent: -101"),
-            (clock(ClockChange::DriftPercent(0)), "drift-percent: 0 is no drift"),
+            (clock(ClockChange::DriftPercent(0)), "drift-percent: 0 is not a drift"),
             (clock(ClockChange::JumpMs(0)), "jump-ms: 0 is not between"),
             (clock(ClockChange::JumpMs(u64::MAX)), "jump-ms: "),
             (network(LinkFault::default()), "fault: it is empty"),

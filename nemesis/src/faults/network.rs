@@ -260,7 +260,7 @@ fn command_file(node: &Node<'_>) -> Result<PathBuf, Problem> {
 pub(super) fn check_holder(node: &Node<'_>) -> Done {
     if held(node).is_some() && node.engine.programs.packets.is_empty() {
         return Err(
-            "packets cannot be delayed here: this nemesis was not told how to start the process that holds them".into()
+            "packets cannot be delayed here: this nemesis has no command to start the process that holds them".into()
         );
     }
     if held(node).is_some() { command_file(node).map(drop) } else { Ok(()) }

@@ -241,7 +241,7 @@ fn cut(shape: PartitionShape, aim: &Aim<'_>) -> Option<Fault> {
 pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<Wanted>, Problem> {
     let mut rules = Vec::new();
     for link in cut.links.iter().filter(|link| link.to == node.name) {
-        let unknown = || format!("there is no node {} to be cut off from", link.from);
+        let unknown = || format!("unknown node {} to be cut off from", link.from);
         let sender = node.engine.hosts.get(&link.from).ok_or_else(unknown)?;
         rules.extend(dropped(node.host, sender.address(), cut.content_only));
     }

@@ -99,7 +99,7 @@ impl Injector for Restart {
         if is_stale(node) {
             return match is_to_be_empty(node) || exists(node.host, &places.image) {
                 true => Ok(()),
-                false => Err("there is no copy of its data directory".into()),
+                false => Err("the copy of its data directory is missing".into()),
             };
         }
         if measure(node.host, &places.data)?.0 > 0 {
@@ -188,7 +188,7 @@ fn places(node: &Node<'_>) -> Result<Places, Problem> {
     let levels = data.components().filter(|part| matches!(part, Component::Normal(_))).count();
     let is_plain = data.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
     if !data.is_absolute() || !is_plain || levels < 2 {
-        return Err(format!("{} is no data directory that could be emptied", data.display()).into());
+        return Err(format!("{} is not a data directory that could be emptied", data.display()).into());
     }
     let name = data.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let beside = |what: &str| {

@@ -65,7 +65,7 @@ impl Node {
         let (index, term) = (snapshot.index(), snapshot.term());
         if index >= INDEX_LIMIT || index.0 == 0 || snapshot.length_bytes == 0 {
             return self.broken(format!(
-                "the driver says that a snapshot of {} bytes of entry {index} is durable, which nobody took or sent",
+                "the driver says that a snapshot of {} bytes of entry {index} is durable, which no node took or sent",
                 snapshot.length_bytes
             ));
         }
@@ -102,7 +102,7 @@ impl Node {
         };
         if !agrees {
             if matches!(self.role_state, RoleState::Leader(_)) {
-                self.broken(format!("the leader's log lacks entry {index}, which a snapshot contains"))?;
+                self.broken(format!("the leader's log is missing entry {index}, which a snapshot contains"))?;
             }
             self.log.reset(index, term);
             self.durability.reset(index);

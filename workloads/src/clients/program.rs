@@ -230,7 +230,7 @@ async fn ask(running: &mut Running, line: &[u8]) -> Result<Answer, String> {
     let parsed: Answer = serde_json::from_str(&answer).map_err(|problem| {
         // Why something is not JSON at all helps nobody.
         let why = if problem.is_data() { format!(": {problem}") } else { String::new() };
-        format!("the program printed `{}`, which is no completion{why}", answer.trim_end())
+        format!("the program printed `{}`, which is not a completion{why}", answer.trim_end())
     })?;
     match parsed.id {
         Some(id) if id != running.id => {

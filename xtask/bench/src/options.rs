@@ -17,7 +17,7 @@ strictly serializable, or with one stale read. Then the rows for which the proje
 whether it was met. Histories are made from the seed, the same on every machine.
 
 Each row is checked in its own process. ms is the check alone, without making the history: the best of up to 20 rounds \
-within 0.2 s; \"cpu ms\" is what all processors together spent on it. \"peak MB\" is the largest resident memory of the process, history included; \"own MB\" what the check added to it. \
+within 0.2 s; \"cpu ms\" is what all CPUs together spent on it. \"peak MB\" is the largest resident memory of the process, history included; \"own MB\" what the check added to it. \
 \"slope\" is the exponent of growth from the row before: 1 is linear, 2 quadratic. The rows of a series behind one that \
 ended as unknown are left out.
 

@@ -115,7 +115,7 @@ fn carry_out(job: Job) -> anyhow::Result<Reply> {
         Job::Write { row, seed, format, file } => {
             let history = row.recipe().history(Seed(seed))?;
             let mut out = BufWriter::new(File::create(&file).context("creating the file")?);
-            let format = Format::named(&format).ok_or_else(|| anyhow!("there is no format {format}"))?;
+            let format = Format::named(&format).ok_or_else(|| anyhow!("unknown format {format}"))?;
             write_history(&mut out, &history, format)?;
             out.flush()?;
             Ok(Reply::Written)

@@ -25,7 +25,7 @@ pub(crate) fn machine() -> String {
     let load = read("/proc/loadavg");
     format!(
         "{}, {cores} cores, Linux {}, load {}",
-        model.map_or("a processor without a name", |(_, name)| name),
+        model.map_or("a CPU without a name", |(_, name)| name),
         read("/proc/sys/kernel/osrelease").trim(),
         load.split(' ').next().unwrap_or("unknown"),
     )

@@ -121,7 +121,10 @@ pub fn explore(bounds: &Bounds, defects: Defects) -> anyhow::Result<Explored> {
 fn search(bounds: &Bounds, defects: Defects, keeps_spent: bool) -> anyhow::Result<Explored> {
     let Bounds { nodes, highest_term, .. } = *bounds;
     ensure!((2..=MOST_NODES).contains(&nodes), "{nodes} nodes cannot be explored: 2 or 3 can");
-    ensure!((1..=MOST_TERMS as u64).contains(&highest_term), "{highest_term} is no highest term: 1 to 7");
+    ensure!(
+        (1..=MOST_TERMS as u64).contains(&highest_term),
+        "{highest_term} is not a highest term: use 1 to 7"
+    );
     let cluster = Cluster::new(nodes, defects).map_err(anyhow::Error::msg)?;
     let mut first = State::default();
     first.nodes = cluster.first;

@@ -234,7 +234,7 @@ impl Stage {
             return Err(format!("c{} is at n{}; another node needs another client", client + 1, home + 1));
         }
         if self.world.clients[client].under_way.is_some() {
-            return Err(format!("c{} has an operation under way; wait for it first", client + 1));
+            return Err(format!("c{} has an operation in flight; wait for it first", client + 1));
         }
         self.ended.remove(&client);
         self.world.clients[client].preferred = node;

@@ -70,7 +70,7 @@ impl Step {
         let client = |word: &str| {
             numbered(word, 'c')
                 .filter(|client| *client < 64)
-                .ok_or_else(|| format!("`{word}` is no client: c1"))
+                .ok_or_else(|| format!("`{word}` is not a client: c1"))
         };
         Ok(match words[..] {
             ["start", "all"] => Step::StartAll,
@@ -118,7 +118,7 @@ impl Step {
             ["settle"] => Step::Settle,
             _ => {
                 return Err(format!(
-                    "`{line}` is no step; harness/simulation/src/scenario/step.rs has the table of them"
+                    "`{line}` is not a step; harness/simulation/src/scenario/step.rs has the table of them"
                 ));
             }
         })
@@ -135,7 +135,7 @@ fn milliseconds(word: &str) -> Result<u64, String> {
     let duration = match (digits.parse::<u32>(), unit) {
         (Ok(number), "ms") => Duration::from_millis(u64::from(number)),
         (Ok(number), "s") => Duration::from_secs(u64::from(number)),
-        _ => return Err(format!("`{word}` is no time: 100ms, 5s")),
+        _ => return Err(format!("`{word}` is not a time: 100ms, 5s")),
     };
     Ok(duration.as_millis() as u64)
 }
@@ -144,14 +144,14 @@ fn milliseconds(word: &str) -> Result<u64, String> {
 fn percent(word: &str) -> Result<i32, String> {
     let number = word.strip_suffix('%').and_then(|number| number.parse().ok());
     let possible = number.filter(|percent| (-100..=1000).contains(percent));
-    possible.ok_or_else(|| format!("`{word}` is no drift: -20%, +5%"))
+    possible.ok_or_else(|| format!("`{word}` is not a drift: -20%, +5%"))
 }
 
 fn operation(words: &[&str]) -> Result<Op, String> {
     let number = |word: &str| {
         word.parse::<i64>()
             .map(Value::Int)
-            .map_err(|_| format!("`{word}` is no number, as values of registers are"))
+            .map_err(|_| format!("`{word}` is not a number, as values of registers are"))
     };
     let (f, key, value) = match words {
         ["read", key] => ("read", key, Value::Nil),
@@ -159,7 +159,7 @@ fn operation(words: &[&str]) -> Result<Op, String> {
         ["cas", key, from, to] => {
             ("cas", key, Value::Vector([number(from)?, number(to)?].into_iter().collect()))
         }
-        _ => return Err(format!("`{}` is no operation: read x, write x 1, cas x 1 2", words.join(" "))),
+        _ => return Err(format!("`{}` is not an operation: read x, write x 1, cas x 1 2", words.join(" "))),
     };
     Ok(Op { f: f.into(), key: Some(Value::from(*key)), value })
 }

@@ -124,7 +124,7 @@ fn exploring_again_gives_the_same_and_a_limit_is_no_end() {
 
 #[test]
 fn bounds_that_make_no_sense_are_refused() {
-    for (nodes, highest_term, why) in [(4, 2, "4 nodes cannot"), (3, 8, "8 is no highest term")] {
+    for (nodes, highest_term, why) in [(4, 2, "4 nodes cannot"), (3, 8, "8 is not a highest term")] {
         let refused = explore(&bounds(nodes, highest_term, 0), Defects::NONE).expect_err(why);
         assert!(refused.to_string().starts_with(why), "{refused}");
     }

@@ -167,7 +167,7 @@ impl Shared {
         let mut state = lock(&self.state);
         if matches!(answer, Answer::Finished(_)) {
             // It ends; another connection would have another one started.
-            state.over.get_or_insert_with(|| "the agent was told to end, and has".to_owned());
+            state.over.get_or_insert_with(|| "the agent has ended as requested".to_owned());
         }
         if let Some(waiting) = state.waiting.get_mut(&id) {
             waiting.answer = Some(Ok(answer));

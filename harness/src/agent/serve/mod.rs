@@ -212,8 +212,8 @@ impl Agent {
         let _pass = self.link.answers.enter();
         let may_come_back = !force && matches!(*lock(&self.stage), Stage::Working(_));
         let reply = match may_come_back && self.link.is_there_until(self.silence_ends_at()) {
-            true => FromAgent::Refused { reason: "its run is still under way".to_owned() },
-            false => FromAgent::Ended(self.end("it was told to end", false)),
+            true => FromAgent::Refused { reason: "its run has not ended".to_owned() },
+            false => FromAgent::Ended(self.end("it was asked to end", false)),
         };
         let _ = say(stream, &reply);
     }

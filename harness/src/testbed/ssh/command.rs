@@ -118,7 +118,7 @@ pub(super) fn explain(login: &Login, said: &str) -> (String, bool) {
         format!("{last}. Name a `directory` in hosts.toml that the user may write to")
     } else if has("GLIBC_") || has("cannot execute") || has("Exec format error") {
         format!(
-            "labrys cannot run there ({last}). Build it on a machine with the same processor and an older C library, or for \
+            "labrys cannot run there ({last}). Build it on a machine with the same kind of CPU and an older C library, or for \
              the target x86_64-unknown-linux-musl"
         )
     } else if has("Could not resolve hostname") {

@@ -98,7 +98,7 @@ impl SshTransport {
             greeting_bytes += line.len();
             if greeting_bytes > GREETING_BYTES {
                 return Err(self.final_problem(&format!(
-                    "its shell has said more than {GREETING_BYTES} bytes and does not begin with what it was told: look at what \
+                    "its shell has said more than {GREETING_BYTES} bytes and does not begin with the expected text: check what \
                      `ssh` prints there (~/.bashrc and the like)"
                 )));
             }

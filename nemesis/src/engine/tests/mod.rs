@@ -319,7 +319,7 @@ fn nodes_that_do_not_exist_are_refused_without_touching_those_that_do() {
     let mut bench = bench(2);
     for fault in [pause(&[1, 9]), kill(&[1, 9]), cut(&[(1, 2), (9, 1)]), cut(&[(1, 9)])] {
         let failure = bench.engine.apply(0, fault).unwrap_err();
-        assert!(failure.to_string().contains("n9: apply: there is no such node"), "{failure}");
+        assert!(failure.to_string().contains("n9: apply: unknown node"), "{failure}");
         bench.assert_clean();
     }
 }

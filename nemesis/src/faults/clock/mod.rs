@@ -50,7 +50,7 @@ const HOUR_MS: u64 = 3_600_000;
 impl ClockChange {
     pub(super) fn out_of_range(self) -> Option<String> {
         match self {
-            ClockChange::DriftPercent(0) => Some("drift-percent: 0 is no drift".to_owned()),
+            ClockChange::DriftPercent(0) => Some("drift-percent: 0 is not a drift".to_owned()),
             ClockChange::DriftPercent(percent) => not_in("drift-percent", percent, DRIFT_PERCENT),
             ClockChange::JumpMs(ms) => not_in("jump-ms", ms, 1..=LONGEST_JUMP_MS),
             ClockChange::Freeze => None,

@@ -98,7 +98,7 @@ impl Members {
 /// The next step. Those who are to go, go first: who comes back needs the votes of a cluster that works.
 pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
     if members.joint || !members.committed {
-        return Step::Wait(format!("a change at index {} is under way", members.index));
+        return Step::Wait(format!("a change at index {} is in progress", members.index));
     }
     let mut change = Change::default();
     let mut newcomers = Vec::new();

@@ -25,7 +25,7 @@ pub(super) struct Cpu;
 impl Injector for Cpu {
     fn check(&self, node: &Node<'_>) -> Done {
         if node.engine.programs.cpu.is_empty() {
-            return Err("this nemesis was not told how to start the process that limits CPU time".into());
+            return Err("this nemesis has no command to start the process that limits CPU time".into());
         }
         node.daemon().map(drop)
     }
@@ -57,7 +57,7 @@ impl Injector for Cpu {
                 Effect::CpuLimited { process, percent, times, used_ms, at_ms }
             }
             None => {
-                return Err(format!("nobody limits it to {expected:?} % of a processor: {answer:?}").into());
+                return Err(format!("it is not limited to {expected:?} % of a CPU: {answer:?}").into());
             }
         });
         Ok(())

@@ -107,7 +107,7 @@ fn files(by: LimitMechanism) -> (&'static str, &'static str) {
 /// The process may have no more than its margin from now on, or than another fault says.
 fn lower(node: &Node<'_>, limit: &Limit) -> Done {
     let Some(ResourceFault::MemoryMarginKib(margin_kib)) = fault_of(&node.fault.resolved) else {
-        return Err("this is no fault of memory".into());
+        return Err("this is not a fault of memory".into());
     };
     let (host, place) = (node.host, &limit.place);
     let (limit_file, usage_file) = files(limit.by);

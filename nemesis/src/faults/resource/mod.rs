@@ -67,7 +67,7 @@ impl fmt::Display for ResourceFault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ResourceFault::Descriptors => formatter.write_str("no more descriptors"),
-            ResourceFault::CpuPercent(percent) => write!(formatter, "{percent} % of a processor"),
+            ResourceFault::CpuPercent(percent) => write!(formatter, "{percent} % of a CPU"),
             ResourceFault::MemoryMarginKib(kib) => write!(formatter, "{kib} KiB more memory at most"),
         }
     }

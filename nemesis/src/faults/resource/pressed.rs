@@ -96,5 +96,5 @@ pub(super) fn note(node: &Node<'_>, limit: &Limit, until_unix_ms: Option<u64>) -
 /// By the clock of the machine, as the ends of daemons are noted.
 fn now_unix_ms(host: &dyn Host) -> Result<u64, Problem> {
     let said = host.run("date", &["+%s%3N"])?;
-    Ok(said.trim().parse().map_err(|_| format!("`date` says {said:?}, which is no number"))?)
+    Ok(said.trim().parse().map_err(|_| format!("`date` says {said:?}, which is not a number"))?)
 }

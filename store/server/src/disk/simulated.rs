@@ -171,7 +171,7 @@ enum Killed {
 
 impl From<Killed> for io::Error {
     fn from(_: Killed) -> io::Error {
-        io::Error::other("the process is dead")
+        io::Error::other("the process has stopped")
     }
 }
 

@@ -171,7 +171,7 @@ pub(super) fn describe(disk: &dyn Disk, name: &str) -> Result<Snapshot, StorageE
     let damaged = |detail: &str| StorageError::damaged(name, detail);
     let length = disk.length(name).map_err(failed)?;
     if length < HEAD_BYTES + TAIL_BYTES {
-        return Err(damaged("it is cut short"));
+        return Err(damaged("it is truncated"));
     }
     let read = |offset, length| disk.read_range(name, offset, length).map_err(failed);
     let (found, tail) = (read(0, HEAD_BYTES)?, read(length - TAIL_BYTES, TAIL_BYTES)?);

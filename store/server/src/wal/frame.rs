@@ -61,7 +61,7 @@ pub(super) struct Found<'a> {
 /// The frame at the start of `bytes`, or what is wrong there.
 pub(super) fn decode(bytes: &[u8], defects: Defects) -> Result<Found<'_>, &'static str> {
     let Some(head) = bytes.first_chunk::<HEAD_BYTES>() else {
-        return Err("the head of the record is cut short");
+        return Err("the head of the record is truncated");
     };
     if head[0..4] != MAGIC {
         return Err("no record begins here");
@@ -71,7 +71,7 @@ pub(super) fn decode(bytes: &[u8], defects: Defects) -> Result<Found<'_>, &'stat
         u64::from_le_bytes([head[8], head[9], head[10], head[11], head[12], head[13], head[14], head[15]]);
     let crc = u32::from_le_bytes([head[16], head[17], head[18], head[19]]);
     let Some(frame) = HEAD_BYTES.checked_add(length).and_then(|end| bytes.get(..end)) else {
-        return Err("the record is cut short");
+        return Err("the record is truncated");
     };
     if checksum(frame) != crc && !defects.has(Defect::TornTailIgnored) {
         return Err("the checksum of the record is wrong");

@@ -227,7 +227,7 @@ impl Bench<'_> {
             times_ms.push((system, times));
             cluster.end().await?;
         }
-        let what = "from the leader's death (kill -9) to the next write".to_owned();
+        let what = "from killing the leader (SIGKILL) to the next write".to_owned();
         self.report.times.push(Times { what, times_ms });
         Ok(())
     }

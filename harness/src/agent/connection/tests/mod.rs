@@ -184,7 +184,7 @@ fn a_fault_is_applied_by_the_agent_of_its_node() {
     assert_eq!(elsewhere.evidence.details, []);
     let stranger =
         agents.apply(4, &Fault::Pause { target: vec!["n9".to_owned()] }).expect_err("no such node");
-    assert!(stranger.to_string().contains("there is no such node"), "{stranger}");
+    assert!(stranger.to_string().contains("unknown node"), "{stranger}");
     let journal = read_journal(&bench.root.path().join("journal.jsonl")).expect("a journal");
     assert_eq!(
         (journal.outstanding.into_keys().collect::<Vec<_>>(), journal.undone),
@@ -237,7 +237,7 @@ fn heal_ends_an_agent_that_has_a_harness_only_if_forced() {
     host.start_daemon(&bench.sleeper()).expect("started");
     let directory = bench.setup.directory.clone();
     let refused = heal(&directory, false).expect_err("its run is under way").to_string();
-    assert!(refused.contains("still under way"), "{refused}");
+    assert!(refused.contains("has not ended"), "{refused}");
     let ending = heal(&directory, true).expect("ended");
     assert_eq!((ending.left.len(), ending.ended.len()), (0, 1), "{ending:?}");
     bench.agent.join().expect("no panic").expect("it ended well");
@@ -266,7 +266,7 @@ fn a_run_that_reconnects_counts_as_active_until_it_has_been_silent_for_too_long(
         eventually("asked", || healing.is_finished() || asked_at.elapsed() > Duration::from_millis(300));
         bench.local.refused.store(0, Ordering::SeqCst);
         let refused = healing.join().expect("no panic").expect_err("it has come back").to_string();
-        assert!(refused.contains("still under way"), "{refused}");
+        assert!(refused.contains("has not ended"), "{refused}");
     });
     bench.connection.daemon().expect("the connection is there again");
     lose_it();

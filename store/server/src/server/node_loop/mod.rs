@@ -281,7 +281,7 @@ impl NodeLoop {
                 ReplicaOutput::Send(message) => self.send(message),
                 ReplicaOutput::MembershipChanged { membership } => {
                     let (node, configuration) = (self.node.id.0, membership.to_string());
-                    info!(event = "membership", node, configuration, "another configuration is in force");
+                    info!(event = "membership", node, configuration, "another configuration is in effect");
                     self.node.addresses.learn_members(&membership);
                     self.connect_all();
                 }
