@@ -109,6 +109,13 @@ fn cases() -> Vec<Case> {
         ("lost.edn", drained("[1]"), "", 1, "INVALID"),
         ("lost-in-drain.edn", edn("0 enqueue 1; 0 enqueue 2; 1 drain nil → [1]"), "", 1, "INVALID"),
         ("all-lost.edn", edn("0 enqueue 1; 1 drain nil → []"), "", 1, "INVALID"),
+        (
+            "crashed-drain.edn",
+            edn("0 enqueue 1; 0 dequeue nil → 9; 1 drain? nil; 2 drain nil → []"),
+            "--initial [9]",
+            0,
+            "valid",
+        ),
         ("drained-set.edn", edn("0 enqueue 1; 0 enqueue 2; 1 drain nil → #{2 1}"), "", 0, "valid"),
         ("history.txt", text.to_owned(), "", 1, READ_7),
         ("porcupine.json", porcupine.to_owned(), "", 1, "INVALID"),

@@ -89,8 +89,10 @@ fn vacuity(functions: &[Function<'_>]) -> Option<String> {
 fn hang(history: &History) -> Option<String> {
     let (succeeded_s, all_s) = seconds_with_success(history)?;
     let is_hang = all_s >= SHORT_RUN_S && 2 * succeeded_s < all_s && applied_faults(history).is_empty();
-    is_hang.then(|| {
-        let error = most_frequent_error(&attempts(history));
+    let attempts = is_hang.then(|| attempts(history))?;
+    // If all of them succeeded, the system is only slow.
+    attempts.iter().any(|operation| operation.completion().kind() != EventKind::Ok).then(|| {
+        let error = most_frequent_error(&attempts);
         format!("operations succeeded in only {succeeded_s} of {all_s} s, though no fault was active{error}")
     })
 }

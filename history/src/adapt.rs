@@ -5,8 +5,8 @@
 //! **Independent keys** may stand in the value, `[key value]`, as Jepsen's `independent` workloads write them.
 //!
 //! **`drain`** empties a queue, and returns all that it dequeued. Each value becomes a `dequeue` of a process of its own, which begins
-//! and ends with the drain: each took effect somewhere in that time. One more `dequeue` found the queue empty. This can hide
-//! that the values of one drain came out in the wrong order. A drain that failed becomes nothing. One with an unknown outcome becomes crashed
+//! and ends with the drain: each took effect somewhere in that time. One more `dequeue` found the queue empty, unless some drain has an unknown
+//! outcome. This can hide that the values of one drain came out in the wrong order. A drain that failed becomes nothing. One with an unknown outcome becomes crashed
 //! dequeues, as many as there are values that it can have taken.
 
 use rustc_hash::FxHashMap;
@@ -89,10 +89,16 @@ impl Drains {
             Drains { next_process: greatest.map_or(0, |most| most.saturating_add(1)), ..Drains::default() };
         // What crashed drains took, the first of them can have taken: its dequeues may take effect at any later time.
         let mut crashed_take = values_left(events);
-        for (invoked, completed) in operations(events, is_drain) {
+        let all = operations(events, is_drain);
+        let has_crashed = |(_, completed): &(usize, Option<usize>)| {
+            completed.is_none_or(|completed| events[completed].kind == EventKind::Info)
+        };
+        // The number above is too small with several keys or initial values, and an empty queue would then be a violation.
+        let empty: &[Value] = if all.iter().any(has_crashed) { &[] } else { &[Value::Nil] };
+        for (invoked, completed) in all {
             let taken = match completed.map(|completed| &events[completed]) {
                 Some(Event { kind: EventKind::Ok, value, .. }) => {
-                    drained(value).map(|values| [values, &[Value::Nil]].concat()).unwrap_or_default()
+                    drained(value).map(|values| [values, empty].concat()).unwrap_or_default()
                 }
                 Some(Event { kind: EventKind::Fail, .. }) => Vec::new(),
                 _ => vec![Value::Nil; std::mem::take(&mut crashed_take)],

@@ -11,7 +11,7 @@ use labrys_checker::specifications::Specification;
 use labrys_checker::transactions::consistency::{Level, Levels};
 use labrys_checker::transactions::sessions::{Guarantee, Sessions};
 use labrys_checker::transactions::{AnomaliesFirst, DataModel};
-use labrys_checker::verdict::{CheckVerdict, PartitionVerdict, Validity, Verdict};
+use labrys_checker::verdict::{CheckVerdict, Evidence, PartitionVerdict, Validity, Verdict};
 use labrys_checker::{Budget, CheckConfig, Isolation, Linearizable, check};
 use labrys_history::{Completion, History, Operation, ReadOptions, Value, read_value};
 
@@ -266,8 +266,11 @@ impl Question {
         let (asked, started) = (self.isolation(), Instant::now());
         let (mut satisfied, mut undecided) = (Levels::default(), Levels::default());
         // The stronger ones first: what they include needs no check.
-        for level in Vec::from_iter(asked.level.included().iter()).into_iter().rev() {
-            if satisfied.contains(level) || check.evidence.iter().any(|found| level.is_violated_by(found)) {
+        for level in Vec::from_iter(Level::all()).into_iter().rev() {
+            let mut anomalies = check.evidence.iter().filter(|found| matches!(found, Evidence::Anomaly(_)));
+            let is_violated =
+                level.included().contains(asked.level) || anomalies.any(|found| level.is_violated_by(found));
+            if is_violated || satisfied.contains(level) {
                 continue;
             }
             let config = CheckConfig::default().with(Isolation { level, ..asked.clone() });

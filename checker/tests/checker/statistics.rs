@@ -97,14 +97,16 @@ fn a_client_that_is_replaced_on_purpose_never_succeeds() {
 
 #[test]
 fn seconds_in_which_all_clients_wait_are_seconds_without_success_and_idle_ones_are_not() {
-    let seconds_of = |first_ends: u64| {
+    let history = |first_ends: u64| {
         let reads =
             [(0, EventKind::Invoke), (first_ends, EventKind::Ok), (9, EventKind::Invoke), (9, EventKind::Ok)];
         let event = |(second, kind): (u64, EventKind)| {
             Event::new(0, second * SECOND_NS, Process::Client(0), kind, "read", Value::Nil)
         };
-        seconds_with_success(&in_order([reads.map(event).to_vec(), vec![recovery(15)]].concat()))
+        in_order([reads.map(event).to_vec(), vec![recovery(15)]].concat())
     };
+    assert_eq!(checked(&history(9)).validity, Validity::Valid, "slow, but every operation succeeded");
+    let seconds_of = |first_ends: u64| seconds_with_success(&history(first_ends));
     assert_eq!([seconds_of(9), seconds_of(4), seconds_of(0)], [Some((2, 10)), Some((2, 5)), Some((2, 2))]);
 }
 

@@ -27,8 +27,11 @@ pub fn markdown(suites: &[Suite]) -> String {
     for suite in others.iter().take(SUITES_SHOWN) {
         section(&mut text, suite);
     }
-    if others.len() > SUITES_SHOWN {
-        let _ = writeln!(text, "Not valid either: {} more.\n", others.len() - SUITES_SHOWN);
+    for (what, are_valid) in [("Not valid either", false), ("With known failures", true)] {
+        let hidden = others.iter().skip(SUITES_SHOWN).filter(|suite| is_valid(suite) == are_valid).count();
+        if hidden > 0 {
+            let _ = writeln!(text, "{what}: {hidden} more.\n");
+        }
     }
     let problems = others.iter().flat_map(|suite| suite.problems());
     let meanings: BTreeSet<&str> = problems.filter_map(|case| meaning(&case.checker)).collect();
