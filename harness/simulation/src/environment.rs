@@ -57,7 +57,7 @@ pub(crate) fn disturb(options: &mut ServerOptions, config: &TestConfig) {
     let shortest_ms = u64::try_from(late.as_millis()).unwrap_or(u64::MAX).max(SHORTEST_SESSION_MS);
     let sessions = &mut options.machine.sessions;
     sessions.ttl_ms = rarely(sessions.ttl_ms, (shortest_ms, shortest_ms.saturating_mul(2)));
-    sessions.first_write_ms = sessions.first_write_ms.min(sessions.ttl_ms);
+    sessions.first_write_ms = sessions.first_write_ms.min(sessions.ttl_ms.max(shortest_ms));
 }
 
 /// Takes snapshots often, and keeps no entry that one contains. Comes after [`disturb`], and has a random stream of its own.

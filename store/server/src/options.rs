@@ -84,6 +84,9 @@ pub struct Flags {
     /// So many entries that a snapshot contains stay in the log, for followers that are a little behind.
     #[arg(long, value_name = "NUMBER", default_value_t = 5000)]
     pub kept_entries: u64,
+    /// A session ends if it is not used for this long; the same on all nodes. The next write of its client is refused.
+    #[arg(long, value_name = "MILLISECONDS", default_value_t = 3_600_000)]
+    pub session_ttl_ms: u64,
     /// Most requests that wait for their answers at a time; more are refused.
     #[arg(long, value_name = "NUMBER", default_value = "8192")]
     pub max_inflight_requests: NonZeroUsize,
@@ -170,6 +173,7 @@ pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOpti
     server.raft.kept_entries = flags.kept_entries;
     server.raft.seed = flags.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
     server.raft.defects = flags.defect.into_iter().collect();
+    server.machine.sessions.ttl_ms = flags.session_ttl_ms;
     server.segment_bytes = flags.segment_bytes;
     server.snapshots.entries = flags.snapshot_entries.max(1);
     server.raft.max_pending = flags.max_inflight_requests.get();

@@ -16,15 +16,16 @@
 //! Forgetting an *established* session is always safe: its writes are refused from then on. Forgetting one that is not would have
 //! a retry of its first write, on its way just then, carried out a second time. So:
 //!
-//! - a session that was not used for [`SessionLimits::ttl_ms`] of log time is forgotten;
+//! - a session that was not used for [`SessionLimits::ttl_ms`] of log time is forgotten, if it is established or that is not less than
+//!   [`SessionLimits::first_write_ms`]; any other one after that time;
 //! - a new session beyond the most sessions takes the place of the one used least recently among those that are established or
 //!   were not used for [`SessionLimits::first_write_ms`]; if there is none, it is refused ([`Outcome::TooManySessions`]), definitely.
 //!
 //! All of this goes by the log, the same on every node; a node's own clock would not be.
 //!
 //! **A write is never carried out twice** if no two attempts of a session's first write are applied further apart than
-//! `first_write_ms` of log time. For the first of them makes the session known, it can be forgotten only by the first two rules
-//! (`ttl_ms` is not less), and the second attempt finds it. Log time never runs faster than real time (`server/log_clock.rs`), and a
+//! `first_write_ms` of log time. For the first of them makes the session known, it can be forgotten only by these two rules,
+//! and the second attempt finds it. Log time never runs faster than real time (`server/log_clock.rs`), and a
 //! client's attempts end with its operation's deadline: so this fails only if an operation lasts longer than that (ten minutes), or
 //! the network keeps a request for as long. The rest is the rule for established sessions, which has no exception. The property
 //! test is `machine/tests/sessions.rs`.
@@ -57,8 +58,7 @@ pub struct SessionLimits {
     pub count: usize,
     /// How long a session lasts that is not used, in log time.
     pub ttl_ms: u64,
-    /// How long a session lasts that is not used and not established, in log time, whatever there is besides. Not more than
-    /// `ttl_ms`.
+    /// How long a session lasts that is not used and not established, in log time, whatever there is besides.
     pub first_write_ms: u64,
 }
 
@@ -112,7 +112,13 @@ impl Sessions {
 
     /// Forgets what has expired at `now_ms`.
     pub(super) fn limit(&mut self, limits: &SessionLimits, now_ms: u64) {
-        while let Some(id) = self.least_recent().filter(|id| self.is_unused_for(*id, limits.ttl_ms, now_ms)) {
+        let any_ms = limits.ttl_ms.max(limits.first_write_ms);
+        while let Some(id) = self.least_recent().filter(|id| self.is_unused_for(*id, any_ms, now_ms)) {
+            self.forget(id);
+        }
+        while let Some(id) =
+            self.least_recent_established().filter(|id| self.is_unused_for(*id, limits.ttl_ms, now_ms))
+        {
             self.forget(id);
         }
     }
@@ -122,8 +128,7 @@ impl Sessions {
         while self.len() >= limits.count.max(1) {
             let oldest =
                 self.least_recent().filter(|id| self.is_unused_for(*id, limits.first_write_ms, now_ms));
-            let established = || self.established.get_min().and_then(|used| self.by_use.get(used)).copied();
-            let Some(id) = oldest.or_else(established) else { return false };
+            let Some(id) = oldest.or_else(|| self.least_recent_established()) else { return false };
             self.forget(id);
         }
         true
@@ -131,6 +136,10 @@ impl Sessions {
 
     fn least_recent(&self) -> Option<SessionId> {
         self.by_use.get_min().map(|(_, id)| *id)
+    }
+
+    fn least_recent_established(&self) -> Option<SessionId> {
+        self.by_use.get(self.established.get_min()?).copied()
     }
 
     fn is_unused_for(&self, id: SessionId, duration_ms: u64, now_ms: u64) -> bool {

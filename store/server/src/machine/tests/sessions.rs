@@ -58,6 +58,18 @@ fn a_session_is_forgotten_when_log_time_says_so_and_not_before() {
     assert_eq!(driver.machine.state.sessions.len(), 0);
 }
 
+#[test]
+fn a_short_time_to_live_does_not_end_a_session_whose_first_write_may_be_repeated() {
+    let mut driver = with_sessions(|limits| (limits.ttl_ms, limits.first_write_ms) = (10, 100));
+    let first = driver.run(1, 1, false, put("x", "1"));
+    driver.run(2, 1, false, put("x", "2"));
+    driver.run(2, 2, true, put("x", "3"));
+    driver.time_ms = 99;
+    assert_eq!(driver.run(1, 1, false, put("x", "1")), first);
+    assert_eq!(driver.run(2, 3, true, put("x", "4")), Outcome::SessionExpired);
+    assert_eq!(driver.value("x"), Some(&b"3"[..]));
+}
+
 /// A client that does as it should: it numbers its writes, may repeat the one that it is at, and says that its session is known
 /// once it has been told so.
 #[derive(Clone, Debug)]
