@@ -180,7 +180,8 @@ impl<'a> Operation<'a> {
         };
         let labrys = Ours {
             index: is_recorded.then_some(invocation.index),
-            completed_index: is_recorded.then_some(completed.map(|event| event.index)),
+            completed_index: (is_recorded || completed.is_none())
+                .then_some(completed.map(|event| event.index)),
             process: match &invocation.process {
                 Process::Named(name) => Some(name),
                 Process::Client(_) => None,
