@@ -53,6 +53,13 @@ fn cases() -> Vec<Case> {
     let fractured_list = "{:type :invoke :process 1 :f :txn :value [[:r :y nil] [:r :x nil]]}\n".to_owned()
         + &edn("0 txn [[:append :x 1] [:append :y 1]]")
         + "{:type :ok :process 1 :f :txn :value [[:r :y []] [:r :x [1]]]}\n";
+    let commits = |first: u8, second: u8| {
+        let transactions = edn("0 txn [[:r :x nil] [:w :y 2]]; 1 txn [[:w :x 3] [:w :y 4]]");
+        let numbered = |process: u8, number: u8| format!("{process}, :transaction-order {number}, :type :ok");
+        transactions
+            .replace("0, :type :ok", &numbered(0, first))
+            .replace("1, :type :ok", &numbered(1, second))
+    };
     let drained = |last: &str| edn(&format!("0 enqueue 1; 0 enqueue 2; 1 drain nil → {last}; 1 dequeue nil"));
     let skew = edn(
         "0 txn [[:append :x 1] [:r :y nil]] → [[:append :x 1] [:r :y []]]; 1 txn [[:append :y 1] [:r :x nil]]",
@@ -135,6 +142,8 @@ fn cases() -> Vec<Case> {
         ("fractured.edn", fractured_list, "", 1, "satisfy: monotonic-atomic-view, strong-read-committed;"),
         ("old-list.edn", old_list.clone(), "", 0, "assumes that key :x held 9 before the first transaction"),
         ("old-list-none.edn", old_list, "--initial nil", 1, "garbage-read"),
+        ("commits.edn", commits(1, 2), "--consistency serializable", 0, "valid"),
+        ("commits-reversed.edn", commits(2, 1), "--consistency serializable", 1, "G-single-item"),
         ("stale-txn.edn", stale_transaction.clone(), "", 1, "INVALID"),
         ("stale-model.edn", stale_transaction.clone(), "--model rw-register", 1, "must have seen T2"),
         ("stale-level.edn", stale_transaction, "--consistency serializable", 0, "valid"),

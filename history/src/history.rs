@@ -137,6 +137,12 @@ impl<'h> Operation<'h> {
         self.completion.is_some_and(|event| event.extra().iter().any(says_no))
     }
 
+    /// The field of its completion with this name, among those that have no meaning of their own.
+    #[must_use]
+    pub fn completion_field(&self, name: &str) -> Option<&'h Value> {
+        self.completion?.extra().iter().find(|(field, _)| &**field == name).map(|(_, value)| value)
+    }
+
     /// When it was invoked, in nanoseconds since the start.
     #[must_use]
     pub fn invoke_time_ns(&self) -> u64 {

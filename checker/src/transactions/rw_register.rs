@@ -1,7 +1,8 @@
 //! The order of the versions of registers that transactions read and write.
 //!
 //! A register does not show what it held before. That a transaction read one value and then wrote another one shows that the second came later
-//! (writes follow reads). What is assumed of single keys shows more: see [`Assumption`]. The order stays partial, so that a history without a
+//! (writes follow reads). What is assumed of single keys shows more: see [`Assumption`]. So does the database, if it
+//! reports the order of its commits ([`TRANSACTION_ORDER`]). Otherwise the order stays partial, so that a history without a
 //! cycle may still have an anomaly. (Kingsbury and Alvaro 2020)
 //!
 //! O(n log n); with linearizable keys O(n · c) for c concurrent transactions on a key.
@@ -18,6 +19,10 @@ use super::history::{Action, INITIAL, NONE, Outcome, Transactions, Version};
 use super::seen::Constraint;
 use super::within::Access;
 use crate::sort::sort_by_numbers;
+
+/// The field of a completion with an integer that the database has given to the transaction, e.g. the time of its commit. Of two writes to a key, that
+/// with the greater number is the later one. Elle has an option of this name.
+const TRANSACTION_ORDER: &str = "transaction-order";
 
 /// What is assumed of each key by itself, to find the order of its values. Each assumption includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -84,7 +89,7 @@ impl Registers {
         assumption: Assumption,
         findings: &mut Findings,
     ) -> Registers {
-        let mut pairs: Vec<Pair> = Vec::new();
+        let mut pairs = order_of_database(transactions, accesses);
         if assumption >= Assumption::WritesFollowReads {
             let updates = accesses.iter().filter(|access| access.read != NONE && access.wrote != NONE);
             pairs.extend(updates.map(|access| (access.read, access.wrote, Assumption::WritesFollowReads)));
@@ -157,6 +162,20 @@ impl VersionOrder for Registers {
     fn precedes(&self, earlier: u32, later: u32) -> bool {
         earlier == INITIAL || self.pairs.binary_search(&(earlier, later)).is_ok()
     }
+}
+
+/// The writes to each key in the order of their [`TRANSACTION_ORDER`], as far as they have different ones.
+fn order_of_database(transactions: &Transactions<'_>, accesses: &[Access]) -> Vec<Pair> {
+    let numbered = |access: &Access| {
+        let number =
+            transactions.operations[access.transaction as usize].completion_field(TRANSACTION_ORDER)?;
+        Some((access.key, number.as_int()?, access.wrote))
+    };
+    let mut writes: Vec<(u32, i64, u32)> =
+        accesses.iter().filter(|access| access.wrote != NONE).filter_map(numbered).collect();
+    writes.sort_unstable();
+    let in_order = writes.windows(2).filter(|pair| pair[0].0 == pair[1].0 && pair[0].1 < pair[1].1);
+    in_order.map(|pair| (pair[0].2, pair[1].2, Assumption::Nothing)).collect()
 }
 
 /// What a process saw of a key before comes before what it sees next.

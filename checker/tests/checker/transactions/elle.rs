@@ -11,13 +11,12 @@ use labrys_checker::linearizable::Initial;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::{Assumption, DataModel};
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity};
-use labrys_history::{History, ReadOptions, Value, read_history, read_value};
+use labrys_history::{Details, EventKind, History, ReadOptions, Value, read_history, read_value};
 
 use super::{anomalies, check_operations, level, names};
 
 /// Files with another answer, and why.
-const OTHERWISE: [(&str, &str); 4] = [
-    ("rw-register/checker-test-10.edn", "the test gives the order of the transactions, which no history has"),
+const OTHERWISE: [(&str, &str); 3] = [
     ("rw-register/checker-test-01.edn", STALE),
     ("elle-cli/elle/rw-register.edn", STALE),
     ("elle-cli/elle/rw-register.json", STALE),
@@ -94,6 +93,8 @@ struct UnitTest {
     /// The anomalies that were asked for by name.
     wanted: BTreeSet<String>,
     assumption: Assumption,
+    /// By position, the number that the database has given to a transaction.
+    transaction_order: Vec<(Value, Value)>,
     valid: Value,
     found: BTreeSet<String>,
     not: BTreeSet<String>,
@@ -132,11 +133,29 @@ impl UnitTest {
                 (_, true) => Assumption::SequentialKeys,
                 _ => Assumption::Nothing,
             },
+            transaction_order: match options.get("transaction-order") {
+                Some(Value::Map(numbers)) => numbers.to_vec(),
+                _ => Vec::new(),
+            },
             valid: header("valid?"),
             found,
             not: levels(Some(&header("not"))),
             also_not: levels(Some(&header("also-not"))),
         }
+    }
+
+    /// The history with the numbers of its transactions, which Labrys expects in their completions.
+    fn numbered(&self, history: History) -> History {
+        let order_by = history.order_by();
+        let mut events = history.into_events();
+        for (position, event) in (0..).zip(events.iter_mut().filter(|event| event.kind == EventKind::Ok)) {
+            if let Some((_, number)) =
+                self.transaction_order.iter().find(|(of, _)| *of == Value::Int(position))
+            {
+                event.details = Details::new(None, vec![("transaction-order".into(), number.clone())]);
+            }
+        }
+        History::from_validated(events).ordered_by(order_by)
     }
 
     /// The level that asks for no order that the test does not ask for.
@@ -184,7 +203,7 @@ fn every_unit_test_of_elles_has_its_anomalies_and_its_levels() {
     for row in rows().iter().filter(|row| row.file.to_string_lossy().contains("/unit/")) {
         let name = row.file.display().to_string();
         let test = UnitTest::of(&text(&row.file).expect("a file of the manifest"));
-        let history = read(row);
+        let history = test.numbered(read(row));
         let checked = |level| {
             check_operations(
                 &history,
