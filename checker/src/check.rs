@@ -282,6 +282,6 @@ mod tests {
     fn a_model_that_does_not_exist_is_named_with_those_that_do() {
         let error = CheckConfig::linearizable("banana", None).err().unwrap();
         let names: Vec<&str> = models::MODELS.iter().map(|entry| entry.name).collect();
-        assert_eq!(error.to_string(), format!("unknown model \"banana\"; there are {}", names.join(", ")));
+        assert_eq!(error.to_string(), format!("unknown model \"banana\". Use one of {}", names.join(", ")));
     }
 }

@@ -487,7 +487,7 @@ impl World {
 
     fn asked(&mut self, node: usize, asker: Asker, attempt: Attempt) {
         if self.nodes[node].process.is_none() {
-            let detail = format!("nobody listens on {}", self.addresses[node]);
+            let detail = format!("no process listens on {}", self.addresses[node]);
             self.reply(node, asker, Reply::Failed { error: AttemptError::CannotConnect, detail });
             return;
         }

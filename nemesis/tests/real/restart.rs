@@ -225,10 +225,10 @@ fn an_emptied_node_gets_no_data_from_another_fault() {
 fn an_implausible_data_directory_is_refused_before_anything_is_changed() {
     for (directory, why) in [
         (None, "not known where its daemon keeps its data"),
-        (Some("/"), "no data directory"),
-        (Some("/var"), "no data directory"),
-        (Some("data/below"), "no data directory"),
-        (Some("/var/lib/../.."), "no data directory"),
+        (Some("/"), "not a data directory"),
+        (Some("/var"), "not a data directory"),
+        (Some("data/below"), "not a data directory"),
+        (Some("/var/lib/../.."), "not a data directory"),
     ] {
         let bench = counting(|_| directory.map(PathBuf::from));
         bench.with_nemesis(|nemesis| {

@@ -203,7 +203,7 @@ impl Stage {
             let what = match event.kind {
                 EventKind::Ok => format!("ok, {}", event.value),
                 EventKind::Fail => format!("refused{error}"),
-                _ => format!("nobody knows{error}"),
+                _ => format!("unknown outcome{error}"),
             };
             self.ended.insert(client, what);
         }

@@ -187,6 +187,6 @@ mod tests {
         assert!(refused("advance 5").contains("100ms"));
         assert!(refused("cut n1 | n2 | n3").contains("two sides"));
         assert!(refused("drift n1 -200%").contains("-20%"));
-        assert!(refused("panic").contains("no step"));
+        assert!(refused("panic").contains("not a step"));
     }
 }

@@ -72,8 +72,10 @@ fn every_row_of_every_table_is_drawn() {
 #[test]
 fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
     let main = ["register", "list-append", "lease", "lock", "watch"];
-    let offered = "'rw-register', 'set', 'counter', 'bank', 'list-append', 'lock', 'watch']";
-    let description = Description::parse(&SYSTEM.replace("'watch']", offered), Path::new("system.toml"));
+    // The distances depend on the order. This is that of the default system.
+    let offered = "'list-append', 'rw-register', 'lease', 'lock', 'watch', 'set', 'counter', 'bank']";
+    let description =
+        Description::parse(&SYSTEM.replace("'lease', 'watch']", offered), Path::new("system.toml"));
     let description = description.expect("a description");
     let workload = |seed| drawn(TestOptions::default(), Seed(seed), &description, &[]).workload;
     let workloads: Vec<String> = (7_000..7_036).filter_map(workload).collect();

@@ -29,7 +29,7 @@ pub enum StorageError {
     /// Data that had been durable is damaged.
     #[error(
         "the log is damaged: {file} at byte {offset}: {detail}, although later records are intact, so this is not a \
-         write cut short by a crash. Do not delete the file: the node would forget what it has promised. Restore the \
+         write that was interrupted by a crash. Do not delete the file: the node would forget what it has promised. Restore the \
          data directory from a backup, or remove this node from the cluster, empty its data directory, and add it as \
          a new node"
     )]

@@ -42,7 +42,7 @@ fn dedup_not_replicated_makes_replicas_count_a_retry_differently() {
 #[test]
 fn dedup_expiry_clock_makes_replicas_forget_sessions_at_different_times() {
     let mut short = options();
-    short.sessions.ttl_ms = 100;
+    (short.sessions.ttl_ms, short.sessions.first_write_ms) = (100, 100);
     let agree = without_and_with(Defect::DedupExpiryClock, |defects| {
         replicas_agree(defects, 0, short, |driver| {
             increment(driver, 1);
