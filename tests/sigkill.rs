@@ -58,9 +58,13 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     command.stdout(Stdio::null()).stderr(fs::File::create(&stderr_file).unwrap());
     // The signal must reach only the process that it is sent to.
     let mut child = command.process_group(0).spawn().unwrap();
-    let pid = eventually(60, &format!("{victim:?} runs, {case}"), || find(victim, &child).ok_or("not yet"));
+    let running =
+        || eventually(60, &format!("{victim:?} runs, {case}"), || find(victim, &child).ok_or("not yet"));
+    running();
     // Not a wait for a condition: the moment itself is what is random here.
     std::thread::sleep(after);
+    // During the set-up, a short-lived child can look like the victim until it executes its program.
+    let pid = running();
     let killed = Command::new("kill").args(["-KILL", &pid]).status().unwrap().success();
     assert!(killed, "{case}: {pid} had ended before: {}", fs::read_to_string(&stderr_file).unwrap());
     let code = child.wait().unwrap().code();

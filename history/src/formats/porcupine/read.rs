@@ -40,7 +40,7 @@ pub(crate) fn read<'a>(text: &'a str, offset: usize) -> Result<Read, Remark> {
     requests.revoke_leases(&mut operations);
     let named = named::name(&mut operations, &Names::default())?;
     let order = |(offset, parts): &(usize, Parts)| {
-        (parts.call_ns, parts.return_ns, number(&parts.ours, "index"), *offset)
+        (parts.call_ns, end_ns(parts), number(&parts.ours, "index"), *offset)
     };
     if !operations.is_sorted_by_key(order) {
         operations.sort_by_cached_key(order);
@@ -65,13 +65,18 @@ fn number(ours: &Value, name: &str) -> Option<u64> {
     ours.get(name).and_then(unsigned)
 }
 
+/// When the client of an operation was free again. If it gave up, the return that we write is the end of the history.
+fn end_ns(parts: &Parts) -> u64 {
+    number(&parts.ours, "completed_time_ns").unwrap_or(parts.return_ns)
+}
+
 /// The client of the operation if it is free, or a new one. Those that we have written have the right one.
 fn process(clients: &mut Clients, parts: &Parts, offset: usize) -> Process {
     match parts.ours.get("process") {
         Some(Value::String(name)) => Process::called(name, |_| name.clone()),
         _ if number(&parts.ours, "index").is_some() => Process::Client(parts.client),
         _ => {
-            let return_ns = (parts.return_ns != NEVER).then_some(parts.return_ns);
+            let return_ns = Some(end_ns(parts)).filter(|end_ns| *end_ns != NEVER);
             clients.free(Process::Client(parts.client), parts.call_ns, return_ns, offset)
         }
     }
