@@ -327,9 +327,10 @@ pub(super) fn encode_element(value: &Value) -> Result<Bytes, Outcome> {
 /// checker finds a value that nobody wrote.
 pub(super) fn decode(bytes: &Bytes) -> Value {
     let text = String::from_utf8_lossy(bytes);
-    match text.strip_suffix(' ') {
-        Some(elements) => Value::vector(elements.split(' ').map(registers::decode).collect::<Vec<Value>>()),
-        None => registers::decode(&text),
+    // A list whose end is damaged is still a list: a checker of lists refuses a history with anything else.
+    match text.contains(' ') {
+        true => Value::vector(text.split_terminator(' ').map(registers::decode).collect::<Vec<Value>>()),
+        false => registers::decode(&text),
     }
 }
 

@@ -78,6 +78,10 @@ fn values_come_back_as_they_were_written_and_others_as_text() {
     assert_eq!(decode(&Bytes::from_static(b"\xff4")), Value::from("\u{fffd}4"));
     let list = [1, -2].map(|number| encode_element(&Value::Int(number)).expect("an integer")).concat();
     assert_eq!(decode(&Bytes::from(list)), Value::vector(vec![Value::Int(1), Value::Int(-2)]));
+    assert_eq!(
+        decode(&Bytes::from_static(b"1 \0\0")),
+        Value::vector(vec![Value::Int(1), Value::from("\0\0")])
+    );
     let nothing = Reading {
         applied: LogIndex(0),
         revision: Revision(0),
