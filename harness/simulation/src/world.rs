@@ -474,7 +474,9 @@ impl World {
                 let again = !process.jobs.is_empty();
                 if let Some(event) = event {
                     if let SnapshotEvent::Taken(snapshot) | SnapshotEvent::Received(snapshot, _) = &event {
-                        self.oracles.durability.snapshot_durable(node, snapshot.index());
+                        let logged = process.replica.raft().term_at(snapshot.index());
+                        let is_conflicting = logged.is_some_and(|term| term != snapshot.term());
+                        self.oracles.durability.snapshot_durable(node, snapshot.index(), is_conflicting);
                     }
                     self.put_in(node, ReplicaInput::Snapshot(event));
                 }

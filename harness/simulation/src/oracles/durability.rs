@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use labrys_store::raft::{
-    HardState, LogIndex, Membership, Message, MessageBody, NodeId, PersistBatch, Sequence, Status,
+    HardState, LogIndex, Membership, Message, MessageBody, NodeId, PersistBatch, Sequence,
 };
 use labrys_store::server::Replica;
 
@@ -37,7 +37,7 @@ struct Written {
 
 impl Disk {
     /// What is missing from a process that was started with this disk.
-    fn missing_from(&self, name: usize, hard_state: HardState, status: &Status) -> Option<String> {
+    fn missing_from(&self, name: usize, hard_state: HardState, last: LogIndex) -> Option<String> {
         let HardState { term, voted_for } = self.hard_state;
         if hard_state.term < term {
             let found = hard_state.term;
@@ -53,7 +53,6 @@ impl Disk {
         // A cut that was on its way may have been made.
         let cuts = self.waiting.iter().filter_map(|written| written.last_index);
         let least = cuts.fold(self.last_index, u64::min);
-        let last = status.last_index;
         (last.0 < least).then(|| {
             format!("n{name} starts again with entries up to {last}, and had those up to {least} on disk")
         })
@@ -71,7 +70,7 @@ impl Durability {
             waiting: VecDeque::new(),
         };
         let before = self.disks.insert(node, disk).filter(|_| !self.corrupted.contains(&node))?;
-        before.missing_from(node + 1, replica.raft().hard_state(), &status)
+        before.missing_from(node + 1, replica.raft().hard_state(), status.last_index)
     }
 
     /// A node's disk has lost something by itself.
@@ -84,9 +83,15 @@ impl Durability {
         self.disks.remove(&node);
     }
 
-    pub fn snapshot_durable(&mut self, node: usize, index: LogIndex) {
+    /// `is_conflicting`: the log has an entry of another term there. The snapshot then replaces the whole log (Raft paper, figure 13, step 7),
+    /// also if the process ends before it has emptied the log.
+    pub fn snapshot_durable(&mut self, node: usize, index: LogIndex, is_conflicting: bool) {
         let disk = self.disks.entry(node).or_default();
         disk.snapshot = disk.snapshot.max(index.0);
+        if is_conflicting {
+            let waiting = disk.waiting.iter_mut().filter_map(|written| written.last_index.as_mut());
+            waiting.chain([&mut disk.last_index]).for_each(|last| *last = index.0.min(*last));
+        }
     }
 
     /// A leader has committed up to here, further than any other before: whether a majority has that on disk, of the members `before` the step or
@@ -163,5 +168,22 @@ impl Durability {
             }
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_conflicting_snapshot_replaces_the_entries_after_it() {
+        let is_missing = |is_conflicting: bool, last: u64| {
+            let mut oracle = Durability::default();
+            oracle.disks.insert(0, Disk { last_index: 390, ..Disk::default() });
+            oracle.snapshot_durable(0, LogIndex(387), is_conflicting);
+            oracle.disks[&0].missing_from(1, HardState::default(), LogIndex(last)).is_some()
+        };
+        assert!(is_missing(false, 387) && !is_missing(false, 390));
+        assert!(is_missing(true, 386) && !is_missing(true, 387));
     }
 }
