@@ -6,7 +6,9 @@
 //! checking transactional consistency", OOPSLA 2019). So a set of operations that led nowhere is not tried again. Only such sets are kept: in
 //! O(n · sessions), an order is found that needs no second attempts, as a rule that of real time.
 //!
-//! An operation that only reads is placed as soon as it can be: it keeps others waiting, and nothing waits for it to be late.
+//! Most operations are no choice, and are placed as soon as they can be: see [`Order::is_safe`]. A wrong choice may show only when
+//! all concurrent operations are placed. So a search that makes no progress gives up beginnings that are [deadlocked](Order::is_deadlocked), without
+//! trying these operations in every order.
 //!
 //! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations ([`Accesses::split`]). With snapshot isolation no
 //! two transactions overlap that write the same key: a read then claims the keys that its transaction will write.
@@ -18,6 +20,9 @@ use super::graph::{Dependency, Edges, Graph};
 use super::history::{INITIAL, NONE};
 use super::seen::Constraint;
 use crate::budget::{Account, Exhausted, Meter, Pace};
+
+/// So many dead ends without progress cost about as much as one search for a deadlock.
+const USUAL_DEAD_ENDS: usize = 16;
 
 /// Whether there is such an order. `constraints` must hold in it. `ends` are the moments at which the operations ended: those that ended earlier are
 /// tried first. `is_exclusive`: each two operations are one transaction, and no two overlap that write the same key. The search is given up when more
@@ -42,8 +47,13 @@ pub(super) fn exists(
     let bytes_of_set = size_of_val(&*order.heads) + 2 * size_of::<Box<[u32]>>();
     // Where there was a choice: how many operations had been placed, and those that were not yet tried as the next one.
     let mut choices: Vec<(usize, Vec<u32>)> = Vec::new();
+    // The longest beginning so far, and the number of dead ends before it was found.
+    let (mut longest, mut failed_before) = (0, 0);
     loop {
-        order.place_reads(&mut pace)?;
+        order.place_safe(&mut pace)?;
+        if order.placed.len() > longest {
+            (longest, failed_before) = (order.placed.len(), failed.len());
+        }
         if order.placed.len() == order.number {
             return Ok(true);
         }
@@ -52,7 +62,10 @@ pub(super) fn exists(
         let next = loop {
             let Some((placed, untried)) = choices.last_mut() else { return Ok(false) };
             order.take_back(*placed);
-            if let Some(operation) = untried.pop() {
+            let is_slow = failed.len() - failed_before > USUAL_DEAD_ENDS;
+            if let Some(operation) = untried.pop()
+                && !(is_slow && order.is_deadlocked(longest, &mut pace)?)
+            {
                 break operation;
             }
             choices.pop();
@@ -149,12 +162,14 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// The next operation of a chain, if it can be placed now.
-    fn ready(&self, chain: usize) -> Option<u32> {
+    /// The next operation of a chain, if it can be placed now. Keys that are `open` can be written although their values have still to be read.
+    fn ready(&self, chain: usize, open: &[bool]) -> Option<u32> {
         let operation = *self.chains[chain].get(self.heads[chain] as usize)?;
         let own = |key: u32| self.accesses.reads(operation).iter().filter(|read| read.key == key).count();
         // All others have read what it replaces.
-        let replaces = |key: &u32| self.waiting[*key as usize] as usize == own(*key);
+        let replaces = |key: &u32| {
+            self.waiting[*key as usize] as usize == own(*key) || open.get(*key as usize) == Some(&true)
+        };
         let is_free = |key: &u32| {
             let by = self.claimed_by[*key as usize];
             by == NONE || by + 1 == operation
@@ -186,19 +201,32 @@ impl<'a> Order<'a> {
 
     /// The operations that write and can be placed now. The last one ended first.
     fn next(&self, ends: &[u64]) -> Vec<u32> {
-        let ready = (0..self.chains.len()).filter_map(|chain| self.ready(chain));
+        let ready = (0..self.chains.len()).filter_map(|chain| self.ready(chain, &[]));
         let mut ready: Vec<(u64, u32)> =
             ready.map(|operation| (ends[operation as usize], operation)).collect();
         ready.sort_unstable();
         ready.into_iter().rev().map(|(_, operation)| operation).collect()
     }
 
-    /// Places operations that only read, until none of them can be placed.
-    fn place_reads(&mut self, pace: &mut Pace<'_>) -> Result<(), Exhausted> {
+    /// Whether an operation that can be placed now can be moved here in every order. Placing it only lets others be placed, with two exceptions:
+    /// it claims keys, or it writes a value that is read, so that other writes of the key must wait. The second does no harm if these must wait
+    /// anyway, because the operation reads the present value or has claimed the key.
+    fn is_safe(&self, operation: u32) -> bool {
+        let is_harmless = |(write, key): (usize, u32)| {
+            self.readers[write] == 0
+                || self.waiting[key as usize] > 0
+                || self.claimed_by[key as usize] != NONE
+        };
+        let begins_claim = self.accesses.writes(operation).len() < self.claims(operation).len();
+        !begins_claim && self.accesses.numbered_writes(operation).all(is_harmless)
+    }
+
+    /// Places operations that are safe, until none of them can be placed.
+    fn place_safe(&mut self, pace: &mut Pace<'_>) -> Result<(), Exhausted> {
         let (mut chain, mut unchanged) = (0, 0);
         while unchanged < self.chains.len() {
             pace.work(1)?;
-            match self.ready(chain).filter(|operation| self.claims(*operation).is_empty()) {
+            match self.ready(chain, &[]).filter(|operation| self.is_safe(*operation)) {
                 Some(operation) => {
                     self.place(operation);
                     unchanged = 0;
@@ -210,6 +238,30 @@ impl<'a> Order<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Whether operations wait for each other, so that no order begins like this. Operations are placed as if their writes and claims kept no others
+    /// waiting, a little further than the `longest` beginning so far, and taken back.
+    fn is_deadlocked(&mut self, longest: usize, pace: &mut Pace<'_>) -> Result<bool, Exhausted> {
+        let goal = self.number.min(longest + 2 * self.chains.len());
+        let (placed, claimed_by) = (self.placed.len(), self.claimed_by.clone());
+        let mut open = vec![false; self.accesses.keys];
+        let (mut chain, mut unchanged) = (0, 0);
+        while unchanged < self.chains.len() && self.placed.len() < goal {
+            pace.work(1)?;
+            unchanged += 1;
+            if let Some(operation) = self.ready(chain, &open) {
+                self.place(operation);
+                self.claims(operation).iter().for_each(|key| self.claimed_by[*key as usize] = NONE);
+                self.accesses.writes(operation).iter().for_each(|key| open[*key as usize] = true);
+                unchanged = 0;
+            }
+            chain = (chain + 1) % self.chains.len();
+        }
+        let is_deadlocked = self.placed.len() < goal;
+        self.take_back(placed);
+        self.claimed_by = claimed_by;
+        Ok(is_deadlocked)
     }
 
     fn place(&mut self, operation: u32) {
