@@ -66,6 +66,31 @@ fn expect_effects(run: &Path) {
 }
 
 #[test]
+fn the_liveness_check_passes_on_a_correct_store_and_fails_without_check_quorum_or_pre_vote() {
+    let _machine = whole_machine();
+    let directory = tempfile::tempdir().unwrap();
+    let before = traces();
+    for (options, defect, failure) in [
+        ("--inbound-cut leader", "no-check-quorum", "which leads, receives nothing"),
+        (
+            "--inbound-cut follower --option check-quorum=false",
+            "no-prevote-livelock",
+            "a follower, receives nothing",
+        ),
+    ] {
+        let test =
+            format!("{USUAL_TEST} --nodes 3 --time-limit 1s --nemesis none --failover-time 300ms {options}");
+        let correct = run(directory.path(), &test).expect_code(0).run_directory();
+        assert!(fs::read_to_string(correct.join("history.jsonl")).unwrap().contains("\"inbound-cut\""));
+        let defective = run(directory.path(), &format!("{test} --recovery-timeout 10s --defect {defect}"));
+        let verdict = verdict(&defective.expect_code(INVALID).run_directory());
+        let reason = check_of(&verdict, "recovery")["reason"].to_string();
+        assert!(reason.contains(failure), "{defect}: {reason}");
+    }
+    assert_eq!(left_since(&before), Vec::<String>::new());
+}
+
+#[test]
 fn the_recorded_configuration_repeats_the_run_and_the_verdict_can_be_computed_again() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();

@@ -1,7 +1,7 @@
 //! [`run`]: one test from the testbed to the verdict.
 //!
 //! The phases, in order: build the testbed, bring the system up, clients and nemesis at work, undo all faults, wait until
-//! recovery is observed, final reads, last observations, tear down, how the nodes ended, check. Whatever fails on the way ends the run with
+//! recovery is observed, the liveness check, final reads, last observations, tear down, how the nodes ended, check. Whatever fails on the way ends the run with
 //! an error, which is never a verdict; what was recorded until then stays.
 
 use std::collections::BTreeMap;
@@ -13,13 +13,13 @@ use labrys_checker::Budget;
 use labrys_checker::invariants::ENDED_BY_ENVIRONMENT;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_history::{MonotonicClock, Process, ReadOptions, Recorder, Value, read_history};
-use labrys_nemesis::{FailpointCommands, Request, Schedule, View};
+use labrys_nemesis::{FailpointCommands, Fault, PartitionShape, Request, Schedule, Target, View};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any};
 use labrys_workloads::{Workload, WorkloadError, WorkloadOptions, register};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::config::{ConfigError, TestConfig};
+use crate::config::{ConfigError, InboundCut, TestConfig};
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
     FaultDriver, FaultLink, NemesisProcess, NemesisSetup, PlannedFaults, Unmet, planned, unplanned_faults,
@@ -32,7 +32,10 @@ use crate::progress::{Phase, Progress};
 use crate::rig::Rig;
 use crate::run_directory::RunDirectory;
 use crate::supervisor::TestNamespaces;
-use crate::system::{Cluster, System, Unhealthy, observed, recovery, set_up_and_start, wait_until_recovered};
+use crate::system::{
+    Cluster, Readiness, System, Unhealthy, observed, recovery, set_up_and_start, wait_for_progress,
+    wait_until_recovered,
+};
 pub use crate::testbed::disks::DISK_PROCESS;
 use crate::verdict::{check_run, with_finding};
 
@@ -126,7 +129,8 @@ async fn run_on(
 
     enter(Phase::Recovering);
     let unhealed = stage.heal(&mut warnings).err();
-    let has_recovered = stage.wait_for_recovery(&rig.cluster, config.recovery_timeout).await?;
+    let is_complete = !stop.is_given() && unhealed.is_none();
+    let has_recovered = stage.wait_for_recovery(&rig.cluster, config, is_complete, &mut warnings).await?;
     enter(Phase::FinalReads);
     stage.perform_finally(has_recovered).await?;
     enter(Phase::TearingDown);
@@ -209,7 +213,9 @@ impl Stage {
         };
         let cluster = Arc::clone(&rig.cluster);
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
-        let steps = PlannedFaults::new(&schedule, ends_ms, Arc::new(move || cluster.signals()));
+        let steps = PlannedFaults::new(&schedule, ends_ms, Arc::new(move || cluster.signals()))
+            // A user's list of faults may need each of them.
+            .skipping_late(config.faults.0.is_empty());
         let unmet = steps.unmet();
         Ok(Stage {
             recorder,
@@ -237,15 +243,15 @@ impl Stage {
 
     fn note_unmet(&self, warnings: &mut Vec<String>) -> Result<()> {
         for fault in self.unmet.faults() {
-            let waited_for = fault.trigger.map(|trigger| trigger.to_string()).unwrap_or_default();
+            self.note("fault-not-injected", Unmet::describe(&fault))?;
+            let Some(trigger) = fault.trigger else { continue };
             warnings.push(format!(
-                "fault {} ({}) was not injected: its trigger ({waited_for}) did not occur after {} ms. Use \
+                "fault {} ({}) was not injected: its trigger ({trigger}) did not occur after {} ms. Use \
                  another trigger, a smaller at-ms, or a longer --time-limit",
                 fault.id,
                 fault.fault.family(),
                 fault.at_ms,
             ));
-            self.note("fault-not-injected", Unmet::describe(&fault))?;
         }
         Ok(())
     }
@@ -275,20 +281,53 @@ impl Stage {
         tokio::task::block_in_place(|| faults.heal(&*self.recorder))
     }
 
-    /// Waits for the system. Whether it has recovered, and after how long or why not, is in the history.
-    async fn wait_for_recovery(&mut self, cluster: &Cluster, timeout: Duration) -> Result<bool> {
+    /// Waits for the system. Whether it has recovered, and after how long or why not, is in the history. Only a run that `is_complete` has its
+    /// liveness check.
+    async fn wait_for_recovery(
+        &mut self,
+        cluster: &Cluster,
+        config: &TestConfig,
+        is_complete: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<bool> {
         let started = Instant::now();
-        let failed = match wait_until_recovered(cluster, timeout).await {
-            Ok(()) => None,
-            // The rest are lines of a log, which the history has with the end of the node.
-            Err(error) if error.is::<Unhealthy>() => {
-                Some(error.to_string().lines().next().unwrap_or_default().to_owned())
-            }
-            Err(error) => return Err(error),
-        };
-        let has_recovered = failed.is_none();
-        self.recorder.record(recovery(started.elapsed().as_millis() as u64, failed))?;
+        let mut health = recovered(cluster, config.recovery_timeout).await?;
+        let after_ms = started.elapsed().as_millis() as u64;
+        if health.is_ok() && is_complete && config.inbound_cut != InboundCut::None {
+            health = self.check_liveness(cluster, config, warnings).await?;
+        }
+        let has_recovered = health.is_ok();
+        self.recorder.record(recovery(after_ms, health.err()))?;
         Ok(has_recovered)
+    }
+
+    /// One node receives nothing until the others have made progress. Then the system must recover once more: whether it does.
+    async fn check_liveness(
+        &mut self,
+        cluster: &Cluster,
+        config: &TestConfig,
+        warnings: &mut Vec<String>,
+    ) -> Result<Readiness> {
+        let is_chosen =
+            |leader: &str, node: &str| (node == leader) == (config.inbound_cut == InboundCut::Leader);
+        let leader = cluster.signals().leader.filter(|(_, term)| *term > 0);
+        let node = leader
+            .and_then(|(leader, _)| config.node_names().into_iter().find(|node| is_chosen(&leader, node)));
+        let (Some(faults), Some(node)) = (&self.faults, node) else {
+            warnings.push(
+                "--inbound-cut had no effect: no node says that it leads, and in which term".to_owned(),
+            );
+            return Ok(Ok(()));
+        };
+        // With a plain cut, TCP would soon stop the node from sending, too.
+        let cut = Fault::partition(PartitionShape::InboundData(Target::Named(vec![node.clone()])));
+        tokio::task::block_in_place(|| faults.apply_unscheduled(&cut))?;
+        self.note("inbound-cut", Value::from(node.as_str()))?;
+        if let Err(what) = wait_for_progress(cluster, &node, config).await {
+            self.note("no-progress", Value::fields([("what", Value::from(what))]))?;
+        }
+        tokio::task::block_in_place(|| faults.heal(&*self.recorder))?;
+        recovered(cluster, config.recovery_timeout).await
     }
 
     async fn perform_finally(&mut self, recovered: bool) -> Result<()> {
@@ -327,6 +366,17 @@ impl Stage {
     }
 }
 
+/// Waits until the system is whole again: why it is not, if it is not in time.
+async fn recovered(cluster: &Cluster, timeout: Duration) -> Result<Readiness> {
+    match wait_until_recovered(cluster, timeout).await {
+        // The rest are lines of a log, which the history has with the end of the node.
+        Err(error) if error.is::<Unhealthy>() => {
+            Ok(Err(error.to_string().lines().next().unwrap_or_default().to_owned()))
+        }
+        other => other.map(Ok),
+    }
+}
+
 async fn observe(cluster: Arc<Cluster>, sink: Arc<dyn EventSink>, end: Stop) -> Result<()> {
     let mut ticker = tokio::time::interval(OBSERVE_EVERY);
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -349,7 +399,7 @@ fn start_nemesis(
     schedule: &Schedule,
     clock: MonotonicClock,
 ) -> Result<Option<FaultDriver>> {
-    if schedule.faults.is_empty() {
+    if schedule.faults.is_empty() && config.inbound_cut == InboundCut::None {
         return Ok(None);
     }
     let cluster = Arc::clone(&rig.cluster);

@@ -141,9 +141,14 @@ impl FaultKind {
         }
     }
 
-    /// Which family its faults are of; `None`: `none` has none.
+    /// Which family its faults are of, or the main ones of a sequence; `None`: `none` has none.
     pub fn family(&self) -> Option<Family> {
         Family::ALL.into_iter().find(|family| self.what().starts_with(family.name()))
+    }
+
+    /// Whether a window of it has several faults.
+    pub(crate) fn is_sequence(&self) -> bool {
+        matches!(self.row.generate, Generate::Sequence(_))
     }
 
     /// Whether the simulator cannot have it.
@@ -184,8 +189,7 @@ impl FaultKind {
     /// Whether its faults apply to the target that the user has chosen, and not to others that it chooses itself.
     fn takes_target(&self) -> bool {
         let parts = self.generate(&mut Seed(0).rng(), Window { node_count: 5, duration_ms: 1_000 });
-        let is_one = matches!(self.row.generate, Generate::One(_));
-        is_one && matches!(&parts[..], [part] if part.fault.target() == self.target.as_ref())
+        !self.is_sequence() && matches!(&parts[..], [part] if part.fault.target() == self.target.as_ref())
     }
 }
 
@@ -242,9 +246,14 @@ mod tests {
             assert_eq!(serde_json::from_str::<FaultKind>(&json).unwrap(), kind);
             let parts = kind.generate(&mut rng, window(5));
             assert_eq!(parts.is_empty(), kind.what() == "none", "five nodes have every fault, but {kind}");
-            for part in parts {
-                assert_eq!(kind.family(), Some(part.fault.family()), "{kind}: {part:?}");
-            }
+            // Whoever supports the family of a kind supports these, too.
+            let supporting = match kind.what() {
+                "pause-partitioned" | "membership-partitioned" => Some(Family::Partition),
+                "power-cut-staggered" => Some(Family::Disk),
+                _ => None,
+            };
+            let families: BTreeSet<Family> = parts.iter().map(|part| part.fault.family()).collect();
+            assert_eq!(families, kind.family().into_iter().chain(supporting).collect(), "{kind}");
         }
     }
 

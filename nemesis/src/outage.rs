@@ -2,7 +2,7 @@
 //!
 //! Without a working majority, or without a leader, operations wait, whatever the system does: a run that spends most of its time so exercises
 //! little. Which nodes a fault hits is decided only when it begins. So the plan assumes the worst: a target is as many nodes as it can be,
-//! and faults at the same time hit different ones.
+//! and faults at the same time hit different ones, unless they begin together at the leader.
 //!
 //! Pure. O(a log a) for each fault, where a faults are active at the same time.
 
@@ -25,11 +25,13 @@ pub(crate) struct Outages<'a> {
     until_ms: u64,
     /// Ends of the faults that last, each with the number of nodes that it takes.
     active: Vec<(u64, usize)>,
+    /// When the last fault began that takes the leader.
+    leader_lost_ms: Option<u64>,
 }
 
 impl Outages<'_> {
     pub(crate) fn new(config: &PlanConfig) -> Outages<'_> {
-        Outages { config, total_ms: 0, until_ms: 0, active: Vec::new() }
+        Outages { config, total_ms: 0, until_ms: 0, active: Vec::new(), leader_lost_ms: None }
     }
 
     /// The fault, shorter if it has to be; `None` if the budget does not allow it at all.
@@ -50,7 +52,9 @@ impl Outages<'_> {
     fn add(&mut self, fault: &Scheduled) -> bool {
         let at_ms = fault.at_ms;
         self.active.retain(|(ends_ms, _)| *ends_ms > at_ms);
-        let nodes = nodes_lost(&fault.fault, self.config);
+        let is_of_leader = fault.fault.target() == Some(&Target::Leader);
+        let is_counted = is_of_leader && self.leader_lost_ms == Some(at_ms);
+        let nodes = if is_counted { 0 } else { nodes_lost(&fault.fault, self.config) };
         self.active.push((at_ms.saturating_add(fault.duration_ms), nodes));
         let without_leader_ms = leaderless_ms(&fault.fault, fault.duration_ms, self.config.failover_ms);
         let ends_ms = match self.majority_is_back_ms(at_ms) {
@@ -63,6 +67,9 @@ impl Outages<'_> {
         if longer_ms > 0 && total_ms > allowed_ms {
             self.active.pop();
             return false;
+        }
+        if is_of_leader && nodes > 0 {
+            self.leader_lost_ms = Some(at_ms);
         }
         self.total_ms = total_ms;
         self.until_ms = self.until_ms.max(ends_ms);
@@ -233,6 +240,16 @@ mod tests {
             let with = (0..50).filter(|seed| !plan(Seed(*seed), &config(kind, 5)).faults.is_empty());
             assert!(with.count() > 45, "{kind}");
         }
+    }
+
+    #[test]
+    fn a_leader_that_is_paused_and_cut_off_at_once_is_one_lost_node() {
+        let faults = plan(Seed(1), &config("pause-partitioned", 3)).faults;
+        let late = || faults.iter().filter(|fault| fault.at_ms > 2_000);
+        let unlimited = plan(Seed(1), &PlanConfig { outage_percent: 100, ..config("pause-partitioned", 3) });
+        let of_unlimited = unlimited.faults.iter().filter(|fault| fault.at_ms > 2_000);
+        let times = |fault: &Scheduled| (fault.at_ms, fault.duration_ms);
+        assert!(late().count() > 20 && late().map(times).eq(of_unlimited.map(times)), "{faults:?}");
     }
 
     #[test]

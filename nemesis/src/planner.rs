@@ -5,6 +5,9 @@
 //! freely. In a window, most kinds have one fault, which lasts as long, and some a sequence of faults. Each kind draws from its own sub-stream of
 //! the seed, so that naming one more kind leaves the faults of the others as they were.
 //!
+//! Faults of any scale are frequent. So their kinds take turns: in each *episode*, about [`KINDS_AT_ONCE`] random ones are active. One run then
+//! has many combinations, and the nemesis can keep up with the plan.
+//!
 //! Every kind that a cluster of this size can have gets at least one fault, however short the run, as long as there are
 //! [`MINIMUM_INTERVAL_MS`] between the fault-free periods ([`kinds_without_faults`] says which got none, and why): a kind that
 //! was asked for and is never injected tests nothing.
@@ -30,6 +33,12 @@ use crate::trigger::Trigger;
 
 /// A shorter interval than this is raised to it: no injector is faster.
 pub const MINIMUM_INTERVAL_MS: u64 = 20;
+
+/// Mean number of kinds with faults of any scale that are active in an episode. In the simulator, two find as many defects as eight.
+const KINDS_AT_ONCE: u64 = 3;
+
+/// Length of an episode, in times that the cluster needs to choose a new leader: that of the longest fault.
+const EPISODE_FAILOVERS: u64 = 10;
 
 /// No kind begins more faults, or skips more fault periods too short for one, than this in one plan.
 const MAXIMUM_STEPS_PER_KIND: usize = 100_000;
@@ -162,6 +171,21 @@ impl Times {
             Times::AnyScale(ms) => at_any_scale(ms, rng),
         }
     }
+
+    /// The cluster needs time to react to each step of a sequence.
+    fn draw_window(self, kind: &FaultKind, rng: &mut Rng) -> u64 {
+        match self {
+            Times::AnyScale(ms) if kind.is_sequence() => around(ms.saturating_mul(6), rng),
+            times => times.draw(rng),
+        }
+    }
+
+    /// Whether the kind that has this seed, and is one of so many, is active in the episode at `time_ms`.
+    fn has_turn(self, seed: Seed, kinds: usize, time_ms: u64) -> bool {
+        let Times::AnyScale(ms) = self else { return true };
+        let episode = time_ms / ms.saturating_mul(EPISODE_FAILOVERS);
+        seed.fork_index(episode).rng().random_range(0..kinds as u64) < KINDS_AT_ONCE
+    }
 }
 
 /// The plan of `seed`. Empty if there are no kinds, no nodes, or no time between the fault-free periods.
@@ -176,7 +200,7 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     let mut faults: Vec<(usize, Scheduled)> = Vec::new();
     for (position, kind) in config.kinds.iter().enumerate() {
         if !config.kinds[..position].contains(kind) {
-            let of_kind = plan_kind(kind, &mut seed.fork(&kind.stream()).rng(), config);
+            let of_kind = plan_kind(kind, seed.fork(&kind.stream()), config);
             faults.extend(of_kind.into_iter().map(|fault| (position, fault)));
         }
     }
@@ -206,7 +230,8 @@ fn why_without_faults(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> &'st
 }
 
 /// The faults of one kind, in order, not yet numbered.
-fn plan_kind(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Vec<Scheduled> {
+fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Scheduled> {
+    let rng = &mut seed.rng();
     let times = config.times(kind);
     let interval_ms = times.usual_ms();
     let mut faults = Vec::new();
@@ -219,7 +244,7 @@ fn plan_kind(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Vec<Schedu
             true => period_from_ms.saturating_add(rng.random_range(0..interval_ms)),
             false => free_from_ms,
         };
-        let duration_ms = times.draw(rng).min(period_until_ms.saturating_sub(at_ms));
+        let duration_ms = times.draw_window(kind, rng).min(period_until_ms.saturating_sub(at_ms));
         if duration_ms < times.shortest_ms() {
             free_from_ms = period_until_ms.max(at_ms).saturating_add(1);
             continue;
@@ -228,7 +253,9 @@ fn plan_kind(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Vec<Schedu
         if work.is_empty() {
             break;
         }
-        faults.extend(work);
+        if times.has_turn(seed, config.kinds.len(), at_ms) {
+            faults.extend(work);
+        }
         free_from_ms = at_ms.saturating_add(duration_ms).saturating_add(times.draw(rng));
     }
     if faults.is_empty() {
@@ -245,7 +272,7 @@ fn only_window(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Option<V
     let mut before = rng.clone();
     let _ = kind.generate(rng, Window { node_count: config.node_count, duration_ms: room_ms.max(1) });
     let at_ms = from_ms + rng.random_range(0..=room_ms / 2);
-    let duration_ms = config.times(kind).draw(rng).min(until_ms - at_ms);
+    let duration_ms = config.times(kind).draw_window(kind, rng).min(until_ms - at_ms);
     Some(in_window(kind, &mut before, config, at_ms, duration_ms))
 }
 
@@ -286,10 +313,13 @@ fn at_any_scale(usual_ms: u64, rng: &mut Rng) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;
     use crate::fake::kinds;
+    use crate::faults::Family;
 
     fn config(names: &str, interval_ms: u64, time_limit_ms: u64) -> PlanConfig {
         PlanConfig::new(kinds(names), interval_ms, time_limit_ms, 5)
@@ -339,6 +369,19 @@ mod tests {
         // There is one fault period, so that hardly any fault is shortened.
         assert!(kills.len() > 200 && shares.iter().all(|share| (15..35).contains(share)), "{shares:?}");
         assert!(pauses.iter().all(|ms| (1_000..=3_000).contains(ms)), "{pauses:?}");
+    }
+
+    #[test]
+    fn many_kinds_of_any_scale_take_turns_and_have_no_more_faults_than_three() {
+        let faults =
+            |names| plan(Seed(5), &PlanConfig { failover_ms: 300, ..config(names, 0, 600_000) }).faults;
+        let few = faults("kill,pause,partition");
+        let many = faults("kill,pause,partition,clock,disk,network,power-cut,membership,resource");
+        assert!((85..115).contains(&(many.len() * 100 / few.len())), "{} and {}", many.len(), few.len());
+        let episodes = many.chunk_by(|one, next| one.at_ms / 3_000 == next.at_ms / 3_000);
+        let combinations: BTreeSet<BTreeSet<Family>> =
+            episodes.map(|faults| faults.iter().map(|fault| fault.fault.family()).collect()).collect();
+        assert!(combinations.len() > 80, "{combinations:?}");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use labrys_seed::Rng;
 use rand::Rng as _;
 use rand::seq::SliceRandom;
 
-use crate::faults::{ClockChange, Fault, PartitionShape};
+use crate::faults::{ClockChange, DiskFault, Fault, MembershipChange, PartitionShape, PowerLoss};
 use crate::resolve::largest_minority;
 use crate::target::Target;
 
@@ -117,6 +117,55 @@ pub(crate) fn kills_in_election(rng: &mut Rng, window: Window) -> Vec<Part> {
     }
     parts.sort_by_key(|part| part.offset_ms);
     parts
+}
+
+/// The leader is paused and cut off, and continues while it is still cut off. It has requests to answer then, and no news of its successor.
+pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<Part> {
+    if window.node_count < 2 {
+        return Vec::new();
+    }
+    let paused_ms = window.duration_ms - window.duration_ms / 4;
+    vec![
+        part(0, paused_ms, Fault::Pause { target: Target::Leader }),
+        part(0, window.duration_ms, Fault::partition(PartitionShape::Leader)),
+    ]
+}
+
+/// A minority loses power and falls behind; the others follow in the middle of slow syncs. The smallest majority that has all of the first ones
+/// comes back early. So what was acknowledged must be on the disk of the one or two others in it.
+pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
+    let Window { node_count, duration_ms } = window;
+    let nodes = some_numbers(rng, node_count..=node_count, node_count);
+    let (majority, last) = nodes.split_at(node_count / 2 + 1);
+    let (first, next) = majority.split_at((node_count - 1) / 2);
+    let (all_down_ms, back_ms) = (duration_ms * 3 / 8, duration_ms.div_ceil(2));
+    let loss = [PowerLoss::Everything, PowerLoss::Torn, PowerLoss::Reordered][rng.random_range(0..3)];
+    let target = if rng.random() { Target::Leader } else { Target::All };
+    let slow = Fault::Disk { target, fault: DiskFault::SlowSyncMs((duration_ms / 40).clamp(5, 300)) };
+    let cuts = [(first, 0, back_ms), (next, all_down_ms, back_ms), (last, all_down_ms, duration_ms)];
+    let cuts = cuts.into_iter().filter(|(nodes, ..)| !nodes.is_empty()).map(|(nodes, from_ms, until_ms)| {
+        part(from_ms, until_ms - from_ms, Fault::PowerCut { target: Target::Numbers(nodes.to_vec()), loss })
+    });
+    std::iter::once(part(0, back_ms, slow)).chain(cuts).collect()
+}
+
+/// A change of the members or of the leader that some nodes do not learn of (Ongaro, *Consensus: Bridging Theory and Practice*, 2014, sections
+/// 3.10, 4.1 and 4.2.3). The partition ends before the change is undone, which needs a majority.
+pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
+    use MembershipChange::{Remove, Transfer};
+    if window.node_count < 3 {
+        return Vec::new();
+    }
+    let few = Target::Numbers(some_numbers(rng, 1..=largest_minority(window.node_count), window.node_count));
+    let (shape, target, change) = match rng.random_range(0..3) {
+        0 => (PartitionShape::InboundData(Target::Leader), Target::One, Transfer),
+        1 => (PartitionShape::LeaderMinority, few, Remove),
+        _ => (PartitionShape::Apart(few.clone()), few, Remove),
+    };
+    vec![
+        part(0, window.duration_ms.div_ceil(2), Fault::partition(shape)),
+        part(0, window.duration_ms, Fault::Membership { target, change }),
+    ]
 }
 
 /// The same clocks gain and lose the same by turns. A clock never runs back, so this is as far as it can be shaken.
@@ -225,6 +274,22 @@ mod tests {
         }
 
         #[test]
+        fn after_a_staggered_power_cut_the_smallest_majority_is_back_first(seed in any::<u64>(), node_count in 3..10_usize) {
+            let parts = staggered_power_cut(&mut Seed(seed).rng(), Window { node_count, duration_ms: 8_000 });
+            let down_at = |at_ms: u64| -> Vec<usize> {
+                let active = parts.iter().filter(|part| (part.offset_ms..part.offset_ms + part.duration_ms).contains(&at_ms));
+                active.flat_map(|part| match &part.fault {
+                    Fault::PowerCut { target: Target::Numbers(numbers), .. } => numbers.clone(),
+                    _ => Vec::new(),
+                }).collect()
+            };
+            let (first, all, last) = (down_at(0), down_at(3_500), down_at(7_999));
+            let minority = (node_count - 1) / 2;
+            prop_assert_eq!([first.len(), all.len(), last.len()], [minority, node_count, minority]);
+            prop_assert!(first.iter().all(|node| !last.contains(node)), "{parts:?}");
+        }
+
+        #[test]
         fn a_strobe_leaves_no_clock_offset(seed in any::<u64>(), node_count in 1..10_usize) {
             let parts = strobe(&mut Seed(seed).rng(), Window { node_count, duration_ms: 5_000 });
             prop_assert!(parts.len() >= 6, "{parts:?}");
@@ -243,7 +308,7 @@ mod tests {
         for (name, generate) in sequences() {
             let of =
                 |node_count, duration_ms| generate(&mut Seed(1).rng(), Window { node_count, duration_ms });
-            assert_eq!(of(1, 1_000).is_empty(), name.starts_with("partition"), "{name}");
+            assert_eq!(of(1, 1_000).is_empty(), name.contains("partition"), "{name}");
             assert!(of(5, 1).iter().all(|part| part.duration_ms == 1), "{name}");
         }
     }

@@ -456,9 +456,9 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
     for (kind, coverage) in facts.coverage.iter().filter(|(_, coverage)| coverage.not_injected > 0) {
         let number = plural(coverage.not_injected, "fault");
         let what = if coverage.not_injected == 1 {
-            "was not injected: its trigger did not occur"
+            "was not injected: its trigger did not occur, or the nemesis was busy"
         } else {
-            "were not injected: their triggers did not occur"
+            "were not injected: their triggers did not occur, or the nemesis was busy"
         };
         let _ = writeln!(out, "  {:width$} {number:>12} {what}", tame(kind));
     }

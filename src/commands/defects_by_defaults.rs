@@ -4,14 +4,17 @@
 //! Each search begins at a seed of its own, and takes one run after the other. It has two results: with all that the store shows, and with its nodes
 //! as black boxes, as those of other systems are.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{Context, anyhow, bail};
-use labrys_checker::inside_of;
+use anyhow::{anyhow, bail};
+use labrys_checker::invariants::RECOVERY;
 use labrys_checker::verdict::Validity;
+use labrys_checker::{Checker as _, inside_of};
 use labrys_harness::config::{Checks, SIMULATOR, TestConfig, TestOptions};
+use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
 use labrys_simulation::defects::{DefectFile, seed_of};
 use labrys_simulation::failure::Failure as Violation;
@@ -34,6 +37,9 @@ const RUNS_SIMULATED: u64 = 1_000;
 /// The same with black boxes, on every testbed. Clients never see some defects, and their searches would take most of the time.
 const RUNS_OF_BLACK_BOXES: u64 = 100;
 
+/// In the place of a checker: see [`is_stuck`].
+const NO_RECOVERY: &str = "no recovery";
+
 /// What the verdicts of the two results of a search rest on.
 const CHECKS: [Checks; 2] = [Checks::All, Checks::BlackBox];
 
@@ -43,10 +49,21 @@ struct DefectResult {
     is_set_aside: bool,
     /// Why it was not searched for: the simulator cannot express it.
     not_simulated: Option<&'static str>,
+    /// Why it was not searched for with black boxes: no history can show it.
+    hidden_from_clients: Option<&'static str>,
     /// With all that the store shows.
     all: Vec<Search>,
     /// With black boxes.
     black_box: Vec<Search>,
+}
+
+impl DefectResult {
+    /// The first error of each search in which no run had a verdict. Then something is wrong with the machine.
+    fn without_any_verdict(&self) -> impl Iterator<Item = String> {
+        let searches = self.all.iter().filter(|search| search.errors.len() as u64 == search.runs);
+        let errors = searches.filter_map(|search| search.errors.first());
+        errors.map(|Alarm { seed, reason }| format!("{}, seed {seed}: {reason}", self.defect))
+    }
 }
 
 #[derive(Default, Serialize)]
@@ -58,6 +75,8 @@ struct Search {
     /// Time that passed in these runs.
     seconds: f64,
     found: Option<Found>,
+    /// Runs that ended without a verdict. They count as runs that found nothing: a defect can keep a fault from being undone.
+    errors: Vec<Alarm>,
 }
 
 #[derive(Serialize)]
@@ -91,13 +110,16 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Outcome {
         |file: &&&DefectFile| arguments.set_aside || !arguments.only.is_empty() || !file.is_set_aside();
     let files: Vec<&'static DefectFile> = files.iter().filter(is_wanted).copied().collect();
     let started = Instant::now();
-    let mut failed = Vec::new();
-    let defects = search_all(&files, arguments, &mut failed);
+    let defects = search_all(&files, arguments);
+    let mut failed: Vec<String> = defects.iter().flat_map(DefectResult::without_any_verdict).collect();
     let correct_store = match arguments.testbed == SIMULATOR {
         true => correct_store_simulated(arguments, &mut failed),
         false => correct_store_real(arguments, &mut failed),
     };
-    let is_found = |defect: &DefectResult| is_found_by_all(&defect.all) && is_found_by_all(&defect.black_box);
+    let is_found = |defect: &DefectResult| {
+        is_found_by_all(&defect.all)
+            && (defect.hidden_from_clients.is_some() || is_found_by_all(&defect.black_box))
+    };
     let mut searched = defects.iter().filter(|defect| defect.not_simulated.is_none());
     let is_right = (arguments.seeds == 0 || searched.all(is_found)) && correct_store.false_alarms.is_empty();
     let results = json!({
@@ -122,17 +144,14 @@ fn simulated_options(defect: Option<&DefectFile>, checks: Checks) -> TestOptions
     }
 }
 
-/// One search for each defect and starting seed. Those that end with an error are in `failed`.
-fn search_all(
-    files: &[&'static DefectFile],
-    arguments: &Arguments,
-    failed: &mut Vec<String>,
-) -> Vec<DefectResult> {
+/// One search for each defect and starting seed.
+fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<DefectResult> {
     let is_simulated = arguments.testbed == SIMULATOR;
     let result = |file: &&'static DefectFile| DefectResult {
         defect: file.name(),
         is_set_aside: file.is_set_aside(),
         not_simulated: file.not_simulated().filter(|_| is_simulated),
+        hidden_from_clients: file.hidden_from_clients(),
         all: Vec::new(),
         black_box: Vec::new(),
     };
@@ -144,26 +163,23 @@ fn search_all(
     let bar = progress_bar(tasks.len() as u64, "searches");
     let searches = in_parallel(tasks.iter(), arguments.jobs(tasks.len() as u64), |&(position, number)| {
         let file = files[position];
-        let searches = search(number, runs, |seed, wanted| match is_simulated {
+        let of_black_boxes =
+            if file.hidden_from_clients().is_some() { 0 } else { runs.min(RUNS_OF_BLACK_BOXES) };
+        let searches = search(number, [runs, of_black_boxes], |seed, wanted| match is_simulated {
             true => simulated_run(file, seed, wanted),
             false => real_run(file, seed, &arguments.out),
         });
-        for (checks, search) in CHECKS.into_iter().zip(searches.iter().flatten()) {
+        for (checks, search) in CHECKS.into_iter().zip(&searches).filter(|(_, search)| search.runs > 0) {
             bar.suspend(|| print_search(file.name(), checks, search));
         }
         bar.inc(1);
         searches
     });
     bar.finish_and_clear();
-    for (&(position, number), searches) in tasks.iter().zip(searches) {
+    for (&(position, _), [all, black_box]) in tasks.iter().zip(searches) {
         let result = &mut results[position];
-        match searches {
-            Ok([all, black_box]) => {
-                result.all.push(all);
-                result.black_box.push(black_box);
-            }
-            Err(error) => failed.push(format!("{} {number}: {error:#}", result.defect)),
-        }
+        result.all.push(all);
+        result.black_box.extend(Some(black_box).filter(|search| search.runs > 0));
     }
     results
 }
@@ -177,29 +193,31 @@ struct Shown {
     violates: Option<String>,
 }
 
-/// Takes at most `runs` runs, until the defect was found with each of [`CHECKS`]. `run` also gets for which of them it is still wanted.
+/// Takes runs until the defect was found with each of [`CHECKS`], at most `most_runs` of each. `run` also gets for which of them it is still wanted.
 fn search(
     number: u64,
-    runs: u64,
+    most_runs: [u64; 2],
     run: impl Fn(Seed, [bool; 2]) -> anyhow::Result<[Shown; 2]>,
-) -> anyhow::Result<[Search; 2]> {
+) -> [Search; 2] {
     let mut searches = CHECKS.map(|_| Search { number, ..Search::default() });
-    for seed in (0..runs).map(|run| seed_of(number, run)) {
-        let [all, black_box] = &searches;
-        let wanted = [all.found.is_none(), black_box.found.is_none() && black_box.runs < RUNS_OF_BLACK_BOXES];
+    for seed in (0..).map(|run| seed_of(number, run)) {
+        let wanted = [0, 1].map(|of| searches[of].found.is_none() && searches[of].runs < most_runs[of]);
         if !wanted.contains(&true) {
             break;
         }
-        let shown = run(seed, wanted).with_context(|| format!("seed {seed}"))?;
-        for ((search, shown), _) in
-            searches.iter_mut().zip(shown).zip(wanted).filter(|(_, is_wanted)| *is_wanted)
-        {
+        let shown = run(seed, wanted);
+        for (of, search) in searches.iter_mut().enumerate().filter(|(of, _)| wanted[*of]) {
             search.runs += 1;
-            search.seconds += shown.seconds;
-            search.found = shown.violates.map(|by| Found { seed: seed.0, by });
+            match shown.as_ref().map(|shown| shown[of].clone()) {
+                Ok(Shown { seconds, violates }) => {
+                    search.seconds += seconds;
+                    search.found = violates.map(|by| Found { seed: seed.0, by });
+                }
+                Err(error) => search.errors.push(Alarm { seed: seed.0, reason: format!("{error:#}") }),
+            }
         }
     }
-    Ok(searches)
+    searches
 }
 
 /// An oracle ends a simulated run at its first violation. Only then is the run with black boxes another one.
@@ -221,9 +239,10 @@ fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Shown;
     if let Some(error) = child.error {
         bail!(error);
     }
+    let is_stuck = is_stuck(&child);
     Ok(CHECKS.map(|checks| {
         let counts = |checker: &&str| checks == Checks::All || inside_of(checker).is_none();
-        let by = child.violates.iter().map(checker_of).find(counts);
+        let by = child.violates.iter().map(checker_of).find(counts).or(is_stuck.then_some(NO_RECOVERY));
         // The time is that of the first violation, which may be one that does not count.
         let is_first = by.is_some() && child.detected_by.as_deref().is_some_and(|first| counts(&first));
         let seconds = child.detected_after_s.filter(|_| is_first);
@@ -232,9 +251,21 @@ fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Shown;
     }))
 }
 
+/// Whether real nodes did not recover. The verdict is then unknown, because a slow machine can be the cause; but a user would search for a bug. So
+/// it counts as found, and with the correct store as a false alarm.
+fn is_stuck(run: &RunResult) -> bool {
+    let verdict =
+        run.run_directory.as_ref().and_then(|path| RunDirectory::open(path).ok()?.read_verdict().ok());
+    let mut checks = verdict.iter().flat_map(|verdict| &verdict.checks);
+    checks.any(|check| check.checker == RECOVERY.name() && check.validity == Validity::Unknown)
+}
+
 fn print_search(defect: &str, checks: Checks, search: &Search) {
-    let Search { number, runs, found, .. } = search;
+    let Search { number, runs, found, errors, .. } = search;
     let how = if checks == Checks::All { "" } else { ", black boxes" };
+    for Alarm { seed, reason } in errors {
+        eprintln!("{defect} {number}{how}: no verdict with seed {seed}: {reason}");
+    }
     match found {
         Some(Found { seed, by }) => {
             eprintln!("{defect} {number}{how}: found in run {runs} (seed {seed}) by {by}");
@@ -266,6 +297,7 @@ impl CorrectStore {
         let alarms = match run.validity {
             None | Some(Validity::Valid) => return,
             Some(Validity::Invalid) => &mut self.false_alarms,
+            Some(Validity::Unknown) if is_stuck(&run) => &mut self.false_alarms,
             Some(Validity::Unknown) => &mut self.unknown,
         };
         let reason = run.violates.first().map_or(run.reason, ToString::to_string);
@@ -302,15 +334,17 @@ fn markdown(defects: &[DefectResult], correct_store: &CorrectStore) -> String {
     for (title, is_set_aside) in groups {
         let defects = || defects.iter().filter(move |defect| defect.is_set_aside == is_set_aside);
         let count = defects().count();
-        if count == 0 {
+        // With `--seeds 0`, only the correct store runs.
+        if defects().all(|defect| defect.all.is_empty()) {
             continue;
         }
+        let visible = defects().filter(|defect| defect.hidden_from_clients.is_none()).count();
         let found = |of: fn(&DefectResult) -> &Vec<Search>| {
             defects().filter(|defect| is_found_by_all(of(defect))).count()
         };
         let _ = write!(
             text,
-            "**{title}.** Found from every seed: {} of {count}; with black boxes: {} of {count}.\n\n\
+            "**{title}.** Found from every seed: {} of {count}; with black boxes: {} of the {visible} that clients can see.\n\n\
              | defect | found | runs | seconds of the runs | black boxes: found | runs | seconds of the runs | by |\n\
              | --- | --- | --- | --- | --- | --- | --- | --- |\n",
             found(|defect| &defect.all),
@@ -340,6 +374,9 @@ fn row(defect: &DefectResult) -> String {
             };
             searches.iter().map(of_found).collect::<Vec<_>>().join("; ")
         };
+        if searches.is_empty() {
+            return "– | – | –".to_owned();
+        }
         let found = searches.iter().filter(|search| search.found.is_some()).count();
         let runs = each(&|search| search.runs.to_string());
         let seconds = each(&|search| format!("{:.0}", search.seconds));
@@ -351,7 +388,18 @@ fn row(defect: &DefectResult) -> String {
         (None, Some(why)) => why,
         (None, None) => "–",
     };
-    format!("| `{}` | {} | {} | {by} |\n", defect.defect, columns(&defect.all), columns(&defect.black_box))
+    let searches = defect.black_box.iter().chain(&defect.all);
+    let errors: BTreeSet<u64> = searches.flat_map(|search| &search.errors).map(|error| error.seed).collect();
+    let errors =
+        if errors.is_empty() { String::new() } else { format!("; runs without a verdict: {}", errors.len()) };
+    let hidden = defect.hidden_from_clients.filter(|_| defect.not_simulated.is_none());
+    let hidden = hidden.map(|why| format!("; hidden from clients: {why}")).unwrap_or_default();
+    format!(
+        "| `{}` | {} | {} | {by}{hidden}{errors} |\n",
+        defect.defect,
+        columns(&defect.all),
+        columns(&defect.black_box)
+    )
 }
 
 #[cfg(test)]
@@ -360,7 +408,7 @@ mod tests {
 
     fn search(runs: u64, by: Option<&str>) -> Search {
         let found = by.map(|by| Found { seed: 7, by: by.to_owned() });
-        Search { number: 1, runs, seconds: 29.6 * runs as f64, found }
+        Search { number: 1, runs, seconds: 29.6 * runs as f64, found, errors: Vec::new() }
     }
 
     #[test]
@@ -369,6 +417,7 @@ mod tests {
             defect,
             is_set_aside,
             not_simulated: None,
+            hidden_from_clients: None,
             all: vec![all],
             black_box: vec![black_box],
         };
@@ -380,7 +429,10 @@ mod tests {
         let text = markdown(&defects, &correct_store);
         let (tuned, set_aside) = text.split_once("Defects that were set aside").expect("both groups");
         assert!(tuned.contains("| `seen` | 1/1 | 1 | 30 | 1/1 | 3 | 89 | linearizable |\n"), "{text}");
-        assert!(tuned.contains("every seed: 1 of 1; with black boxes: 1 of 1."), "{text}");
+        assert!(
+            tuned.contains("every seed: 1 of 1; with black boxes: 1 of the 1 that clients can see."),
+            "{text}"
+        );
         assert!(set_aside.contains("| `unseen` | 1/1 | 2 | 59 | 0/1 | – | – | log-matching |\n"), "{text}");
         assert!(set_aside.contains("5 runs, false alarms: 0, unknown: 0."), "{text}");
     }
@@ -393,12 +445,22 @@ mod tests {
                 let shows = |first| (seed.0 >= seed_of(1, first).0).then(|| "checker".to_owned());
                 Ok(firsts.map(|first| Shown { seconds: 1.0, violates: shows(first) }))
             };
-            let searches = super::search(1, 500, run).expect("no run fails");
+            let searches = super::search(1, [500, RUNS_OF_BLACK_BOXES], run);
             searches.map(|search| (search.runs, search.found.map(|found| found.seed)))
         };
         assert_eq!(runs_until([0, 4]), [(1, Some(1_000_000)), (5, Some(1_000_004))]);
         assert_eq!(runs_until([300, 300]), [(301, Some(1_000_300)), (RUNS_OF_BLACK_BOXES, None)]);
         assert_eq!(runs_until([500, 500]), [(500, None), (RUNS_OF_BLACK_BOXES, None)]);
+    }
+
+    #[test]
+    fn a_run_without_a_verdict_counts_and_the_search_goes_on() {
+        let run = |seed: Seed, _| match seed == seed_of(1, 0) {
+            true => Err(anyhow!("a fault stays")),
+            false => Ok(CHECKS.map(|_| Shown { seconds: 1.0, violates: Some("checker".to_owned()) })),
+        };
+        let [all, black_box] = super::search(1, [5, 0], run);
+        assert_eq!((all.runs, all.errors.len(), all.found.is_some(), black_box.runs), (2, 1, true, 0));
     }
 
     #[test]

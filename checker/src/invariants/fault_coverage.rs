@@ -49,7 +49,7 @@ pub struct KindCoverage {
     /// Faults that took effect.
     #[serde(alias = "bit")]
     pub took_effect: u64,
-    /// Faults that were not injected, because their trigger did not occur.
+    /// Faults that were not injected, because their trigger did not occur, or the nemesis was busy until their end.
     #[serde(alias = "never-came")]
     pub not_injected: u64,
     /// Time in which at least one was active, in milliseconds.
@@ -124,7 +124,9 @@ impl FaultCoverage {
                 KindCoverage { took_effect: 1.., .. } => return None,
                 KindCoverage { applied: 0, not_injected: 0, .. } => format!("no `{kind}` fault was applied"),
                 KindCoverage { applied: 0, .. } => {
-                    format!("no `{kind}` fault was injected, because no trigger occurred")
+                    format!(
+                        "no `{kind}` fault was injected, because no trigger occurred or the nemesis was busy"
+                    )
                 }
                 KindCoverage { applied: 1, .. } => format!("the only `{kind}` fault had no effect"),
                 KindCoverage { applied, .. } => format!("none of the {applied} `{kind}` faults took effect"),

@@ -45,7 +45,7 @@ pub const ENDED_BY_ENVIRONMENT: &str = "ended-by-environment";
 pub const NODE_INVARIANTS: Observed = Observed { name: "node-invariants", check: node_invariants };
 
 /// Once all faults are undone, the system comes back. One that does not is not known to be right, for what it would have answered was never
-/// seen: *unknown*, not invalid.
+/// seen: *unknown*, not invalid. One that came back, and then failed the liveness check that was asked for, is *invalid*.
 pub const RECOVERY: Observed = Observed { name: "recovery", check: recovery };
 
 /// When the system had recovered, every key was read once more.
@@ -165,6 +165,10 @@ fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let mut numbers = vec![("events", seen.len().into())];
     if let Some((_, (_, _, Some(after_ms)))) = seen.last() {
         numbers.push(("recovery_ms", (*after_ms).into()));
+    }
+    let stuck = observed(history, "no-progress", "{what: string}", |value| text(value, "what"))?;
+    if let Some((event, what)) = stuck.into_iter().next() {
+        return Ok(verdict(name, numbers, vec![Evidence::Broken { what, events: vec![event] }]));
     }
     let failed = seen.into_iter().find(|(_, (recovered, ..))| !recovered);
     let validity = if failed.is_some() { Validity::Unknown } else { Validity::Valid };

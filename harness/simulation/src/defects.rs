@@ -35,6 +35,7 @@ struct Written {
     exposed_by: String,
     source: Option<String>,
     not_simulated: Option<String>,
+    hidden_from_clients: Option<String>,
     /// The properties and checkers whose violation in the simulator counts; empty: all.
     #[serde(default)]
     counts: Vec<String>,
@@ -99,6 +100,11 @@ impl DefectFile {
     /// Why the simulator cannot express it.
     pub fn not_simulated(&self) -> Option<&str> {
         self.written.not_simulated.as_deref()
+    }
+
+    /// Why no history of clients can show it.
+    pub fn hidden_from_clients(&self) -> Option<&str> {
+        self.written.hidden_from_clients.as_deref()
     }
 
     /// The campaign on real nodes, with the defect switched on; `None` if there is none.

@@ -16,8 +16,6 @@ use crate::world::World;
 
 /// How many election timeouts there are for some progress.
 const PATIENT_ELECTION_TIMEOUTS: u64 = 40;
-/// How many election timeouts a leader must lead without interruption.
-const STABLE_ELECTION_TIMEOUTS: u64 = 10;
 /// The fault of a liveness check, among the faults of the schedule.
 const LIVENESS_FAULT: u64 = u64::MAX;
 const SECOND_NS: u64 = 1_000_000_000;
@@ -84,7 +82,7 @@ fn removed_node_is_ignored(world: &mut World) -> Result<(), Ended> {
 
 /// One leader leads for some time.
 fn keeps_a_leader(world: &mut World, complaint: &str) -> Result<(), Ended> {
-    let stable_ns = STABLE_ELECTION_TIMEOUTS * world.election_timeout_ns();
+    let stable_ns = u64::from(InboundCut::STABLE_FAILOVER_TIMES) * world.election_timeout_ns();
     let newest_leader = |world: &World| world.leading().first().copied();
     let (since_ns, seen) = (Cell::new(world.now_ns), Cell::new(newest_leader(world)));
     wait(world, patience_ns(world), complaint, |world| {
@@ -108,16 +106,12 @@ pub(crate) fn progress_with_inbound_cut(
     let others = (0..world.nodes.len()).filter(|other| *other != node);
     world.network.cut(LIVENESS_FAULT, others.map(|other| (other, node)).collect());
     world.record(observed("inbound-cut", Value::from(name.as_str())));
-    match inbound_cut {
-        InboundCut::Leader => {
-            let complaint = format!("no progress since {name}, which leads, receives nothing");
-            world.begin_probe();
-            wait(world, patience_ns(world), &complaint, World::probe_is_done)?;
-        }
-        InboundCut::Follower => {
-            let complaint = format!("no leader leads for long since {name}, a follower, receives nothing");
-            keeps_a_leader(world, &complaint)?;
-        }
+    let complaint = inbound_cut.failure(&name);
+    if inbound_cut == InboundCut::Leader {
+        world.begin_probe();
+        wait(world, patience_ns(world), &complaint, World::probe_is_done)?;
+    } else {
+        keeps_a_leader(world, &complaint)?;
     }
     world.network.heal(LIVENESS_FAULT);
     Ok(())
@@ -128,6 +122,7 @@ impl World {
         let (_, leader) = *self.leading().first()?;
         let followers: Vec<usize> = (0..self.nodes.len()).filter(|node| *node != leader).collect();
         match inbound_cut {
+            InboundCut::None => None,
             InboundCut::Leader => Some(leader),
             InboundCut::Follower => followers.choose(&mut self.rng).copied(),
         }

@@ -13,7 +13,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Parser as _;
 use labrys_checker::Budget;
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_harness::config::{Checks, ConfigError, TestConfig, invalid};
+use labrys_harness::config::{Checks, ConfigError, InboundCut, TestConfig, invalid};
 use labrys_harness::faults::{PlannedFaults, Unmet, planned};
 use labrys_harness::system::{Observation, Protocol as _, observed, recovery};
 use labrys_harness::verdict::{check_run, with_finding};
@@ -159,8 +159,8 @@ fn phases(
     if world.operator.is_active {
         liveness::members_come_back(world, patience_ns)?;
     }
-    if let Some(inbound_cut) = config.simulation.inbound_cut {
-        liveness::progress_with_inbound_cut(world, inbound_cut, patience_ns)?;
+    if config.inbound_cut != InboundCut::None {
+        liveness::progress_with_inbound_cut(world, config.inbound_cut, patience_ns)?;
     }
     if config.simulation.core {
         liveness::core_makes_progress(world)?;

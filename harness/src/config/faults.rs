@@ -63,6 +63,40 @@ pub(super) fn check_interval(option: &'static str, interval: Duration) -> Result
     })
 }
 
+/// The node that sends, but receives nothing from the other nodes, in the liveness check at the end of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum InboundCut {
+    /// No such check
+    None,
+    /// The leader, whose heartbeats prevent an election: the others must elect another leader
+    Leader,
+    /// A follower, which starts one election after the other: the others must keep their leader
+    Follower,
+}
+
+impl InboundCut {
+    /// A leader is kept if it leads for so many times the time that an election takes.
+    pub const STABLE_FAILOVER_TIMES: u32 = 10;
+
+    /// As `--inbound-cut` has it.
+    pub fn name(self) -> &'static str {
+        match self {
+            InboundCut::None => "none",
+            InboundCut::Leader => "leader",
+            InboundCut::Follower => "follower",
+        }
+    }
+
+    /// What is wrong if the check fails with this node.
+    pub fn failure(self, node: &str) -> String {
+        match self {
+            InboundCut::Leader => format!("no progress since {node}, which leads, receives nothing"),
+            _ => format!("no leader leads for long since {node}, a follower, receives nothing"),
+        }
+    }
+}
+
 impl TestConfig {
     /// Whether faults are asked for.
     pub fn has_faults(&self) -> Result<bool, ConfigError> {
@@ -202,6 +236,9 @@ impl TestConfig {
 
     /// The testbed must support the explicit faults, and their nodes must exist.
     pub(super) fn check_faults(&self) -> Result<(), ConfigError> {
+        check(self.inbound_cut == InboundCut::None || self.nodes > 2, "--inbound-cut", || {
+            "the other nodes must be a majority. Use --nodes 3 or more".to_owned()
+        })?;
         self.check_simulated_faults()?;
         self.check_faults_on_machines()?;
         self.check_end_of_faults()?;

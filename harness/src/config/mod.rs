@@ -37,8 +37,8 @@ use thiserror::Error;
 
 pub use self::commands::UserCommands;
 pub use self::concurrency::Concurrency;
-pub use self::faults::ClockBy;
-pub use self::simulation::{InboundCut, SimulationOptions};
+pub use self::faults::{ClockBy, InboundCut};
+pub use self::simulation::SimulationOptions;
 
 use self::commands::read_command;
 use self::faults::read_faults;
@@ -242,6 +242,9 @@ options! {
     /// How long the cluster may take to start, and to recover after the faults are undone
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
+    /// Liveness check after the recovery: this node sends but receives nothing, and the others must make progress. Needs three nodes that
+    /// say who leads
+    [value_name = "NODE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
     /// What clock faults change: own (the system's own clock, if it has one) or libfaketime (the wall clock of its process)
     [value_name = "MEANS", value_enum] clock_by: ClockBy = |_| ClockBy::Own;
     /// What the verdict rests on

@@ -15,9 +15,6 @@ pub struct SimulationOptions {
     pub short_log: bool,
     /// Whether a random majority alone must make progress at the end.
     pub core: bool,
-    /// The node that sends but receives nothing at the end, while the others must make progress.
-    #[serde(alias = "deaf")]
-    pub inbound_cut: Option<InboundCut>,
     /// The property or checker that the run violates, if it is known; `labrys shrink` writes it.
     pub violates: Option<String>,
     /// Duration of a message between two machines, in microseconds.
@@ -32,23 +29,12 @@ pub struct SimulationOptions {
     pub start_ms: (u64, u64),
 }
 
-/// A node that sends, but receives nothing from the other nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum InboundCut {
-    /// The leader, whose heartbeats prevent an election: the others must elect another leader, and a write must succeed.
-    Leader,
-    /// A follower, which starts one election after the other: the others must keep their leader.
-    Follower,
-}
-
 impl Default for SimulationOptions {
     fn default() -> SimulationOptions {
         SimulationOptions {
             randomize_store: true,
             short_log: false,
             core: true,
-            inbound_cut: None,
             violates: None,
             message_us: (100, 1_000),
             log_write_us: (300, 3_000),

@@ -55,7 +55,7 @@ fn options_of_the_system_are_joined_by_name_also_those_of_older_files() {
 #[test]
 fn options_are_written_as_a_campaign_that_leaves_out_the_same() {
     let text = "nodes = 3\nswarm = true\ntime-limit = '1m 30s'\nfaults = []\nrate = 0.1\nconcurrency = '2n'\n\
-                [commands]\nflush = ['sync']\n[simulation]\ndeaf = 'leader'";
+                [commands]\nflush = ['sync']\n[simulation]\ncore = false";
     for text in ["", text, TWO_MACHINES] {
         let written = options(text).to_toml();
         assert_eq!(options(&written), options(text), "{written}");
@@ -87,9 +87,9 @@ fn availability_is_checked_only_with_a_limit() {
 fn what_only_the_simulator_knows_is_a_table_that_a_file_has_if_it_is_not_the_default() {
     let usual = config("testbed = 'sim'").to_toml();
     assert!(!usual.contains("simulation"), "{usual}");
-    let changed = config("[simulation]\ndeaf = 'leader'\nlog-write-us = [5, 20]").simulation;
-    let (inbound_cut, log_write_us) = (Some(InboundCut::Leader), (5, 20));
-    assert_eq!(changed, SimulationOptions { inbound_cut, log_write_us, ..SimulationOptions::default() });
+    let changed = config("[simulation]\nshort-log = true\nlog-write-us = [5, 20]").simulation;
+    let (short_log, log_write_us) = (true, (5, 20));
+    assert_eq!(changed, SimulationOptions { short_log, log_write_us, ..SimulationOptions::default() });
 }
 
 #[test]

@@ -218,6 +218,15 @@ impl FaultDriver {
         Ok(())
     }
 
+    /// Applies a fault that is not part of the schedule, until [`FaultDriver::heal`]. Only the journal has it, so that replays do not repeat it.
+    pub fn apply_unscheduled(&self, fault: &Fault) -> Result<()> {
+        let mut state = lock(&self.state);
+        let resolved = resolve(fault, &self.view, &mut state.rng);
+        let fault_id = self.planned.keys().last().map_or(0, |id| id.saturating_add(1));
+        let answer = state.ask_about_one(Request::Apply { fault_id, resolved: resolved.clone() });
+        answer.map(drop).map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
+    }
+
     /// Undoes whatever is still applied, because the run was stopped or an undo failed; in the history and in `schedule.jsonl`
     /// as if it had been its time. What cannot be undone is written down too, and an error.
     pub fn heal(&self, history: &dyn EventSink) -> Result<()> {

@@ -89,6 +89,9 @@ pub struct Description {
     /// Families of faults that runs without `--nemesis` can have, besides those that every system has.
     #[serde(default)]
     pub faults: Vec<Family>,
+    /// Whether the other nodes make progress while one sends but receives nothing. Runs without `--nemesis` then draw `--inbound-cut`.
+    #[serde(default)]
+    pub tolerates_inbound_cuts: bool,
     /// How other versions of the program are installed; `NAME@VERSION` is the system with that version.
     pub versions: Option<Versions>,
     /// Options of `labrys test` that have other defaults for this system.
@@ -175,7 +178,7 @@ pub struct Choice {
     pub value: String,
     /// Further options that it needs, `NAME=VALUE`, whatever is drawn for these.
     pub with: Vec<String>,
-    /// What a run with it must not have: kinds of faults, a liveness check of the simulator (`inbound-cut-leader`,
+    /// What a run with it must not have: kinds of faults, a liveness check (`inbound-cut-leader`,
     /// `inbound-cut-follower`), or a testbed (`netns`, `ssh`, `sim`).
     pub unless: Vec<String>,
 }

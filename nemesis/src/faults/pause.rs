@@ -17,11 +17,18 @@ use super::resource::tell_cpu_limiters;
 use crate::evidence::Effect;
 use crate::host::{HostError, ProcessIdentity, ProcessState, Signal};
 use crate::kinds::Row;
+use crate::sequences;
 
-pub(super) const KINDS: &[Row] =
-    &[Row::new("pause", "processes are stopped (SIGSTOP) and continued", |rng, aim| {
+pub(super) const KINDS: &[Row] = &[
+    Row::new("pause", "processes are stopped (SIGSTOP) and continued", |rng, aim| {
         Some(Fault::Pause { target: aim.any(rng)? })
-    })];
+    }),
+    Row::sequence(
+        "pause-partitioned",
+        "the leader is stopped and cut off, and continues while it is still cut off",
+        sequences::partitioned_pause,
+    ),
+];
 
 pub(super) struct Pause;
 

@@ -22,6 +22,7 @@ use crate::disk::{DiskAct, DiskAnswer, DiskKind, DiskOutcome};
 use crate::evidence::Effect;
 use crate::host::Signal;
 use crate::kinds::{Aim, Row};
+use crate::sequences;
 
 /// What a loss of power leaves of what was not synced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -58,6 +59,11 @@ pub(super) const KINDS: &[Row] = &[
     Row::new("power-cut-plain", "nodes lose power, and all that was not synced", |rng, aim| {
         power_cut(PowerLoss::Everything, rng, aim)
     }),
+    Row::sequence(
+        "power-cut-staggered",
+        "a minority loses power, then all during slow syncs; the first ones are back first",
+        sequences::staggered_power_cut,
+    ),
 ];
 
 fn power_cut(loss: PowerLoss, rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrys_checker::delta::minimise;
-use labrys_harness::config::{Concurrency, SimulationOptions, TestConfig};
+use labrys_harness::config::{Concurrency, InboundCut, SimulationOptions, TestConfig};
 use labrys_nemesis::{CLIENTS, Fault, PartitionShape, Target, TimedFault};
 
 use super::{Search, Spent, Tried, with_faults};
@@ -124,7 +124,7 @@ impl<'a> Search<'a> {
             |best| vec![with_simulation(best, |simulation| simulation.core = false)],
             |best| vec![with_simulation(best, |simulation| simulation.randomize_store = false)],
             |best| vec![with_simulation(best, |simulation| simulation.short_log = false)],
-            |best| vec![with_simulation(best, |simulation| simulation.inbound_cut = None)],
+            |best| vec![TestConfig { inbound_cut: InboundCut::None, ..best.clone() }],
             |best| {
                 let usual = |simulation: &mut SimulationOptions| {
                     simulation.log_write_us = SimulationOptions::default().log_write_us;

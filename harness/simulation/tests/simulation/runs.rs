@@ -131,7 +131,7 @@ fn faults_wait_for_their_events_and_those_that_were_not_injected_are_reported() 
         assert_eq!(applied(Family::Clock), None);
         assert_eq!(simulated.verdict.validity, Validity::Unknown, "seed {seed}");
         let reasons: Vec<&str> = simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
-        let expected = "--require-effect clock: no `clock` fault was injected, because no trigger occurred";
+        let expected = "--require-effect clock: no `clock` fault was injected, because no trigger occurred or the nemesis was busy";
         assert!(reasons.contains(&expected), "seed {seed}: {reasons:#?}");
     }
 }

@@ -1,6 +1,6 @@
 //! Swarm testing: for each option that is not set, the seed draws a value, within what the system offers.
 //!
-//! A run has the faults of a random half of the families, and a cluster, clients and options of the system of its own. Many such runs reach
+//! A run has the faults of some random families, and a cluster, clients and options of the system of its own. Many such runs reach
 //! more than as many runs of one configuration, also of one that has everything: features of a run can hide what others would show (Groce and
 //! others, *Swarm Testing*, ISSTA 2012). [`tables`] has all numbers.
 //!
@@ -44,6 +44,7 @@ pub const DRAWN: &[&str] = &[
     "fault-free",
     "fault-free-every",
     "outage-budget",
+    "inbound-cut",
     "option",
 ];
 
@@ -61,8 +62,7 @@ pub fn drawn(given: TestOptions, seed: Seed, description: &Description, missing:
 pub fn in_words(given: &TestOptions, config: &TestConfig) -> String {
     let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
     let is_usual = config.consistency == Level::default().name();
-    // With these flags, the intervals would lift the limit on outages.
-    let has_intervals = given.nemesis.is_none() && config.nemesis.iter().any(|kind| kind.contains('='));
+    let has_inbound_cut = config.inbound_cut != InboundCut::None;
     let flags = [
         ("nodes", given.nodes.is_none(), config.nodes.to_string()),
         ("workload", given.workload.is_none(), config.workload.clone()),
@@ -74,15 +74,11 @@ pub fn in_words(given: &TestOptions, config: &TestConfig) -> String {
         ("rate", given.rate.is_none(), config.rate.to_string()),
         ("operation-timeout", given.operation_timeout.is_none(), duration(config.operation_timeout)),
         ("nemesis", given.nemesis.is_none() && given.faults.is_none(), config.nemesis.join(",")),
-        ("outage-budget", given.outage_budget.is_none() && has_intervals, config.outage_budget.to_string()),
+        ("inbound-cut", given.inbound_cut.is_none() && has_inbound_cut, config.inbound_cut.name().to_owned()),
     ];
     let options = config.option.iter().map(|option| ("option", !is_given(given, option), option.clone()));
     let drawn = flags.into_iter().chain(options).filter(|(_, is_drawn, _)| *is_drawn);
-    let mut words: Vec<String> = drawn.map(|(name, _, value)| format!("--{name} {value}")).collect();
-    if let Some(inbound_cut) = config.simulation.inbound_cut.filter(|_| given.simulation.is_none()) {
-        words.push(format!("({} at the end)", liveness_check(inbound_cut)));
-    }
-    words.join(" ")
+    drawn.map(|(name, _, value)| format!("--{name} {value}")).collect::<Vec<_>>().join(" ")
 }
 
 /// Whether the user has chosen a value for the option of the system that `option` (`NAME=VALUE`) names.
@@ -94,6 +90,7 @@ fn is_given(given: &TestOptions, option: &str) -> bool {
 /// The name of a liveness check in `unless` of a description.
 fn liveness_check(inbound_cut: InboundCut) -> &'static str {
     match inbound_cut {
+        InboundCut::None => "",
         InboundCut::Leader => "inbound-cut-leader",
         InboundCut::Follower => "inbound-cut-follower",
     }
@@ -131,39 +128,32 @@ impl<'a> Swarm<'a> {
     fn options(&self) -> TestOptions {
         let nodes = self.nodes();
         let (threads, keys) = self.clients(nodes);
-        let inbound_cut = self.inbound_cut(nodes);
         let workload = self.given.workload.clone().or_else(|| self.workload());
+        let (option, excluded) = self.system_options();
         // Nothing is planned beside a list of faults.
         let is_planned = self.given.nemesis.is_none() && self.given.faults.is_none();
-        let planned = is_planned.then(|| self.nemesis(nodes, workload.as_deref()));
-        let nemesis = self.given.nemesis.as_ref().or(planned.as_ref());
-        let mut run = contents(nemesis.map(Vec::as_slice).unwrap_or_default(), inbound_cut);
-        run.insert(self.testbed());
-        if self.given.clock_by == Some(ClockBy::Libfaketime) {
-            // A clock under the library jumps a little whenever its rate changes.
-            run.insert("clock-jump");
-        }
-        let option = self.system_options(&run);
+        let inbound_cut =
+            self.given.inbound_cut.or_else(|| self.inbound_cut(nodes, &excluded).filter(|_| is_planned));
         let failover_time = self.failover_time(&option);
         let rates = if self.is_simulated() { tables::RATES_SIMULATED } else { tables::RATES };
         TestOptions {
             nodes: Some(nodes),
             consistency: self.consistency(workload.as_deref()),
-            workload,
             concurrency: Some(Concurrency::Threads(threads)),
             key_count: Some(keys),
             ops_per_key: Some(self.pick("ops-per-key", tables::OPS_PER_KEY)),
             unique_values: Some(self.pick("unique-values", tables::UNIQUE_VALUES)),
             rate: Some(self.pick("rate", rates)),
             operation_timeout: Some(self.operation_timeout(failover_time)),
-            nemesis: planned
-                .map(|kinds| kinds.into_iter().map(|kind| self.timed(kind, failover_time)).collect()),
+            nemesis: is_planned.then(|| self.nemesis(nodes, workload.as_deref(), excluded)),
+            workload,
+            inbound_cut,
             nemesis_interval: Some(Duration::ZERO),
             failover_time: Some(failover_time),
             // With an interval, the user wants as many faults as that gives.
             outage_budget: (!self.has_interval()).then_some(tables::OUTAGE_BUDGET),
             option: Some(option),
-            simulation: self.is_simulated().then(|| self.simulation(inbound_cut)),
+            simulation: self.is_simulated().then(|| self.simulation()),
             ..TestOptions::default()
         }
     }
@@ -248,68 +238,39 @@ impl<'a> Swarm<'a> {
         failover_time.saturating_mul(times).clamp(shortest, longest)
     }
 
-    /// The kind of faults, perhaps with an interval of its own.
-    fn timed(&self, kind: String, failover_time: Duration) -> String {
-        let times = self.pick(&format!("interval of {kind}"), tables::OWN_INTERVALS);
-        match times.filter(|_| kind != "none" && !self.has_interval()) {
-            Some(times) => format!("{kind}={}ms", failover_time.saturating_mul(times).as_millis()),
-            None => kind,
-        }
-    }
-
-    /// What a run must not have because of options of the system that the user has chosen.
-    fn excluded(&self) -> BTreeSet<&'a str> {
-        let given = self.given.system_options().unwrap_or_default();
-        let mut excluded = BTreeSet::new();
-        for (name, option) in &self.description.options {
-            let chosen =
-                option.draw.iter().filter(|choice| given.contains(&format!("{name}={}", choice.value)));
-            excluded.extend(chosen.flat_map(|choice| &choice.unless).map(String::as_str));
-        }
-        excluded
-    }
-
-    fn inbound_cut(&self, nodes: usize) -> Option<InboundCut> {
-        if let Some(simulation) = self.given.simulation_options() {
-            return simulation.inbound_cut;
-        }
-        let inbound_cut = self.pick("deaf", tables::INBOUND_CUT)?;
+    /// One of the liveness checks that the system passes with its options.
+    fn inbound_cut(&self, nodes: usize, excluded: &BTreeSet<&str>) -> Option<InboundCut> {
         let is_possible =
-            self.is_simulated() && nodes > 2 && !self.excluded().contains(liveness_check(inbound_cut));
-        is_possible.then_some(inbound_cut)
+            self.description.tolerates_inbound_cuts && nodes > 2 && self.has_family(Family::Partition);
+        let mut cuts = vec![InboundCut::Leader, InboundCut::Follower];
+        cuts.retain(|cut| is_possible && !excluded.contains(liveness_check(*cut)));
+        cuts.choose(&mut self.rng("inbound-cut")).copied()
     }
 
-    /// With such a liveness check, disks are as fast as usual: the cluster has a limited time.
-    fn simulation(&self, inbound_cut: Option<InboundCut>) -> SimulationOptions {
-        let usual = SimulationOptions::default();
-        let log_write_us = match inbound_cut {
-            None => self.pick("log-write", tables::LOG_WRITES_US),
-            Some(_) => usual.log_write_us,
-        };
+    fn simulation(&self) -> SimulationOptions {
+        let log_write_us = self.pick("log-write", tables::LOG_WRITES_US);
         let short_log = self.pick("short-log", tables::SHORT_LOG);
-        SimulationOptions { inbound_cut, log_write_us, short_log, ..usual }
+        SimulationOptions { log_write_us, short_log, ..SimulationOptions::default() }
     }
 
-    /// Kinds of faults from a random half of the families.
-    fn nemesis(&self, nodes: usize, workload: Option<&str>) -> Vec<String> {
-        let mut excluded = self.excluded();
+    /// Kinds of faults from some random families.
+    fn nemesis(&self, nodes: usize, workload: Option<&str>, mut excluded: BTreeSet<&str>) -> Vec<String> {
         if workload == Some(watch::NAME) {
             excluded.extend(COMPACTING);
         }
-        let mut offered: Vec<(Family, Vec<(u32, &str)>)> = Vec::new();
-        for (family, kinds) in tables::KINDS {
-            let kinds = kinds.iter().copied().filter(|(_, name)| {
-                self.has_family(*family) && self.has_kind(name, nodes) && !excluded.contains(what(name))
+        let mut offered = Vec::new();
+        for &(family, percent, kinds) in tables::KINDS {
+            let mut kinds = kinds.to_vec();
+            kinds.retain(|(_, name)| {
+                self.has_family(family) && self.has_kind(name, nodes) && !excluded.contains(what(name))
             });
-            offered.push((*family, kinds.collect()));
+            let is_chosen =
+                self.is_required(family) || self.rng(&format!("with {family}")).random_ratio(percent, 100);
+            offered.extend((!kinds.is_empty()).then(|| (is_chosen, self.some_of(family, kinds))));
         }
-        offered.retain(|(_, kinds)| !kinds.is_empty());
-        let mut chosen = offered.clone();
-        chosen
-            .retain(|(family, _)| self.is_required(*family) || self.rng(&format!("with {family}")).random());
-        let families = if chosen.is_empty() { offered } else { chosen };
-        let kinds: Vec<String> =
-            families.into_iter().flat_map(|(family, kinds)| self.some_of(family, kinds)).collect();
+        let has_chosen = offered.iter().any(|(is_chosen, _)| *is_chosen);
+        let chosen = offered.into_iter().filter(|(is_chosen, _)| *is_chosen || !has_chosen);
+        let kinds: Vec<String> = chosen.flat_map(|(_, kinds)| kinds).collect();
         if kinds.is_empty() { vec!["none".to_owned()] } else { kinds }
     }
 
@@ -357,14 +318,24 @@ impl<'a> Swarm<'a> {
         chosen
     }
 
-    /// Options of the system, one value for each that says from which ones to draw. `run` is what the run has, as [`contents`] names it, and its
-    /// testbed.
-    fn system_options(&self, run: &BTreeSet<&str>) -> Vec<String> {
-        // Nodes that run already have their options.
-        if self.testbed() == ATTACHED {
-            return Vec::new();
+    /// What the user has chosen for the run, by the names that `unless` in a description has.
+    fn contents(&self) -> BTreeSet<&str> {
+        let mut names: BTreeSet<&str> =
+            self.given.nemesis.iter().flatten().map(|entry| what(entry)).collect();
+        if names.contains("all") {
+            names.extend(tolerated().map(|name| -> &str { name }));
         }
-        let given = self.given.system_options().unwrap_or_default();
+        // A clock under the library jumps a little whenever its rate changes.
+        names.extend((self.given.clock_by == Some(ClockBy::Libfaketime)).then_some("clock-jump"));
+        names.extend(self.given.inbound_cut.map(liveness_check));
+        names.insert(self.testbed());
+        names
+    }
+
+    /// Options of the system, one value for each that says from which ones to draw. And what the run must not have because of these options, or
+    /// those that the user has chosen.
+    fn system_options(&self) -> (Vec<String>, BTreeSet<&'a str>) {
+        let (given, run) = (self.given.system_options().unwrap_or_default(), self.contents());
         let is_possible = |option: &String| given.contains(option) || !is_given(self.given, option);
         let is_right = |choice: &&Choice| {
             // What a list of faults has is not known here.
@@ -373,32 +344,28 @@ impl<'a> Swarm<'a> {
                 && !choice.unless.iter().any(|name| run.contains(name.as_str()))
                 && choice.with.iter().all(is_possible)
         };
-        let (mut needed, mut drawn) = (Vec::new(), Vec::new());
+        let (mut needed, mut drawn, mut excluded) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (name, option) in &self.description.options {
             let choices: Vec<&Choice> = option.draw.iter().filter(is_right).collect();
-            let chosen = choices.choose(&mut self.rng(&format!("option {name}")));
-            if let Some(choice) = chosen.filter(|_| !is_given(self.given, name)) {
+            // Nodes that run already have their options.
+            let is_free = !is_given(self.given, name) && self.testbed() != ATTACHED;
+            let chosen =
+                choices.choose(&mut self.rng(&format!("option {name}"))).copied().filter(|_| is_free);
+            let of_user =
+                option.draw.iter().filter(|choice| given.contains(&format!("{name}={}", choice.value)));
+            excluded.extend(of_user.chain(chosen).flat_map(|choice| &choice.unless).map(String::as_str));
+            if let Some(choice) = chosen {
                 drawn.push(format!("{name}={}", choice.value));
                 needed.extend(choice.with.iter().cloned());
             }
         }
-        joined(Some(needed), Some(drawn)).unwrap_or_default()
+        (joined(Some(needed), Some(drawn)).unwrap_or_default(), excluded)
     }
 }
 
 /// What happens in a fault of this name, without its target and its interval.
 fn what(name: &str) -> &str {
     name.split([':', '=']).next().unwrap_or_default()
-}
-
-/// What `unless` in a description can exclude: the kinds of faults of a run, and its liveness check in the simulator.
-fn contents(nemesis: &[String], inbound_cut: Option<InboundCut>) -> BTreeSet<&str> {
-    let mut names: BTreeSet<&str> = nemesis.iter().map(|entry| what(entry)).collect();
-    if names.contains("all") {
-        names.extend(tolerated().map(|name| -> &str { name }));
-    }
-    names.extend(inbound_cut.map(liveness_check));
-    names
 }
 
 #[cfg(test)]

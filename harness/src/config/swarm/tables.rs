@@ -6,13 +6,11 @@ use std::time::Duration;
 
 use labrys_nemesis::Family;
 
-use crate::config::InboundCut;
-
 /// Numbers of nodes.
 pub const NODES: &[(u32, usize)] = &[(5, 3), (4, 5), (1, 7)];
 
 /// Numbers of keys in use at the same time. Few, so that many clients meet on each.
-pub const KEYS: &[(u32, usize)] = &[(3, 1), (3, 2), (2, 5)];
+pub const KEYS: &[(u32, usize)] = &[(1, 1), (4, 2), (3, 5)];
 
 /// Numbers of client threads for each key and node. Half of the threads of a key only read: with two, each node answers reads of each key, so that
 /// a node that is behind is noticed.
@@ -31,7 +29,7 @@ pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (2, 1000.0)];
 pub const RATES_SIMULATED: &[(u32, f64)] = &[(4, 50.0), (4, 100.0), (1, 200.0)];
 
 /// How long a client waits for an answer, in times that the system takes to choose a new leader.
-pub const OPERATION_TIMEOUTS: &[(u32, u32)] = &[(1, 1), (2, 3), (1, 10)];
+pub const OPERATION_TIMEOUTS: &[(u32, u32)] = &[(3, 1), (2, 3), (1, 10)];
 
 /// Shortest and longest time that a client waits for an answer.
 pub const OPERATION_TIMEOUT_BOUNDS: (Duration, Duration) =
@@ -40,12 +38,8 @@ pub const OPERATION_TIMEOUT_BOUNDS: (Duration, Duration) =
 /// The time that a system takes to choose a new leader, if its description does not say it.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
-/// The interval of a kind of faults, in times that the system takes to choose a new leader. None: each fault has another duration, and so has
-/// each pause after it.
-pub const OWN_INTERVALS: &[(u32, Option<u32>)] = &[(9, None), (1, Some(1)), (1, Some(2)), (1, Some(5))];
-
 /// Numbers of kinds of a family in one run.
-pub const KINDS_PER_FAMILY: &[(u32, usize)] = &[(3, 1), (2, 2), (1, 3)];
+pub const KINDS_PER_FAMILY: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 
 /// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a leader.
 pub const OUTAGE_BUDGET: u8 = 30;
@@ -53,12 +47,15 @@ pub const OUTAGE_BUDGET: u8 = 30;
 /// Families of faults that every system must tolerate. Descriptions name further ones.
 pub const FOR_EVERY_SYSTEM: &[Family] = &[Family::Partition, Family::Pause, Family::Kill, Family::Network];
 
-/// The kinds of each family. All are kinds that a correct system tolerates; `unless` in descriptions has the exceptions. Clocks that jump by hours
+/// Each family with its chance in percent to be in a run, and its kinds. Commands to nodes hold the nemesis up, and limits on processors find little.
+///
+/// All are kinds that a correct system tolerates; `unless` in descriptions has the exceptions. Clocks that jump by hours
 /// are not among them: a system may then have forgotten a client, and execute its request again. Nor are flipped bits: a snapshot that only the
 /// leader has may be lost, and with it the node that needs it.
-pub const KINDS: &[(Family, &[(u32, &str)])] = &[
+pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
     (
         Family::Partition,
+        90,
         &[
             (6, "partition:leader"),
             (2, "partition:one"),
@@ -67,16 +64,27 @@ pub const KINDS: &[(Family, &[(u32, &str)])] = &[
             (1, "partition-leader-minority"),
             (1, "partition-bridge"),
             (1, "partition-one-way"),
-            (1, "partition-inbound:leader"),
+            (1, "partition-inbound-data:leader"),
             (1, "partition-outbound:leader"),
             (1, "partition-swizzle"),
             (1, "partition-flapping"),
             (2, "partition-client-replies:leader"),
         ],
     ),
-    (Family::Pause, &[(5, "pause:leader"), (1, "pause:one"), (1, "pause:minority"), (1, "pause")]),
+    (
+        Family::Pause,
+        80,
+        &[
+            (5, "pause:leader"),
+            (5, "pause-partitioned"),
+            (1, "pause:one"),
+            (1, "pause:minority"),
+            (1, "pause"),
+        ],
+    ),
     (
         Family::Kill,
+        70,
         &[
             (5, "kill:leader"),
             (2, "kill:one"),
@@ -89,31 +97,51 @@ pub const KINDS: &[(Family, &[(u32, &str)])] = &[
     ),
     (
         Family::PowerCut,
-        &[(3, "power-cut:all"), (1, "power-cut:one"), (2, "power-cut-plain:all"), (1, "power-cut-torn:all")],
+        70,
+        &[
+            (5, "power-cut-staggered"),
+            (3, "power-cut:all"),
+            (1, "power-cut:one"),
+            (1, "power-cut-plain:all"),
+            (1, "power-cut-torn:all"),
+        ],
     ),
     (
         Family::Network,
-        &[(3, "network"), (2, "network-delay:leader"), (1, "network-reorder"), (1, "network-duplicate")],
+        60,
+        &[
+            (3, "network"),
+            (2, "network-delay:leader"),
+            (4, "network-delay:all"),
+            (1, "network-reorder"),
+            (1, "network-duplicate"),
+        ],
     ),
-    (Family::Clock, &[(2, "clock"), (2, "clock-jump"), (2, "clock-skew"), (1, "clock-strobe")]),
+    (Family::Clock, 50, &[(2, "clock"), (2, "clock-jump"), (2, "clock-skew"), (1, "clock-strobe")]),
     (
         Family::Disk,
+        60,
         &[
             (2, "disk"),
             (2, "disk-slow:all"),
             (1, "disk-slow:leader"),
-            (1, "disk-full"),
+            (2, "disk-full"),
             (1, "disk-sync-fails"),
         ],
     ),
-    (Family::Application, &[(1, "application"), (1, "application-failpoint")]),
-    (Family::Membership, &[(1, "membership"), (1, "membership-transfer")]),
-    (Family::Resource, &[(1, "resource-processor")]),
+    (Family::Application, 30, &[(1, "application"), (1, "application-failpoint")]),
+    (
+        Family::Membership,
+        50,
+        &[
+            (1, "membership"),
+            (1, "membership-remove"),
+            (2, "membership-partitioned"),
+            (1, "membership-transfer"),
+        ],
+    ),
+    (Family::Resource, 20, &[(1, "resource-processor")]),
 ];
-
-/// In the simulator: the node that sends but receives nothing at the end, while the others must make progress.
-pub const INBOUND_CUT: &[(u32, Option<InboundCut>)] =
-    &[(4, None), (1, Some(InboundCut::Leader)), (1, Some(InboundCut::Follower))];
 
 /// In the simulator: whether the store keeps only the last entries of its log. Sizes that are drawn one by one are seldom all small, and then hardly
 /// any node receives a snapshot while its own log has entries that differ.

@@ -10,6 +10,7 @@ start = ['x']
 workloads = ['register', 'lease', 'watch']
 faults = ['power-cut', 'clock', 'disk', 'application', 'membership', 'resource']
 when.failpoints = {}
+tolerates-inbound-cuts = true
 
 [options.reads]
 help = 'x'
@@ -53,7 +54,7 @@ fn every_row_of_every_table_is_drawn() {
     let families = |config: &TestConfig| -> Vec<Family> {
         config.fault_kinds().expect("known kinds").iter().filter_map(FaultKind::family).collect()
     };
-    let real: Vec<Family> = tables::KINDS.iter().map(|(family, _)| *family).collect();
+    let real: Vec<Family> = tables::KINDS.iter().map(|(family, ..)| *family).collect();
     assert_eq!(seen("", families), BTreeSet::from_iter(real.iter().copied()));
     let simulated = real.iter().copied().filter(|family| !family.needs_real_nodes());
     assert_eq!(seen("testbed = 'sim'", families), BTreeSet::from_iter(simulated));
@@ -63,9 +64,11 @@ fn every_row_of_every_table_is_drawn() {
     assert_eq!(seen("", |config| vec![config.workload.clone()]), BTreeSet::from(workloads));
     let options = ["drift=9", "quorum=false", "quorum=true", "reads=lease", "reads=plain"].map(str::to_owned);
     assert_eq!(seen("", |config| config.option.clone()), BTreeSet::from(options));
-    let liveness_checks = |config: &TestConfig| vec![config.simulation.inbound_cut.map(liveness_check)];
-    assert_eq!(seen("testbed = 'sim'", liveness_checks).len(), 3);
-    assert_eq!(seen("", liveness_checks), BTreeSet::from([None]));
+    let inbound_cuts = |text: &str| seen(text, |config| vec![config.inbound_cut.name()]);
+    assert_eq!(inbound_cuts(""), BTreeSet::from(["leader", "follower"]));
+    for text in ["nodes = 2", "nemesis = ['kill']", "inbound-cut = 'none'"] {
+        assert_eq!(inbound_cuts(text), BTreeSet::from(["none"]), "{text}");
+    }
     assert_eq!(seen("testbed = 'sim'", |config| vec![config.simulation.short_log]).len(), 2);
 }
 
@@ -89,7 +92,7 @@ fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
 
 #[test]
 fn every_kind_in_the_table_is_one_of_its_family() {
-    for (family, kinds) in tables::KINDS {
+    for (family, _, kinds) in tables::KINDS {
         for (_, name) in *kinds {
             let kind: FaultKind = name.parse().unwrap_or_else(|error| panic!("{error}"));
             assert_eq!(kind.family(), Some(*family), "{name}");
@@ -115,12 +118,16 @@ fn what_the_user_sets_stays_and_changes_no_other_option() {
     assert!(few.threads() == 2 && few.key_count <= 2);
 }
 
+fn contents(config: &TestConfig) -> BTreeSet<&str> {
+    config.nemesis.iter().map(|kind| what(kind)).chain([liveness_check(config.inbound_cut)]).collect()
+}
+
 #[test]
 fn no_option_of_the_system_meets_a_fault_that_it_does_not_tolerate() {
     let has = |config: &TestConfig, name: &str| config.option.iter().any(|option| option == name);
     for (text, seed) in (0..200).flat_map(|seed| [("", seed), ("testbed = 'sim'", seed)]) {
         let config = resolved(text, seed);
-        let run = contents(&config.nemesis, config.simulation.inbound_cut);
+        let run = contents(&config);
         assert!(!has(&config, "reads=lease") || !run.contains("clock-jump"), "{config:?}");
         assert!(!has(&config, "quorum=false") || !run.contains("inbound-cut-leader"), "{config:?}");
         assert_eq!(has(&config, "reads=lease"), has(&config, "drift=9"));
@@ -130,17 +137,16 @@ fn no_option_of_the_system_meets_a_fault_that_it_does_not_tolerate() {
     // The other way round: the user has chosen the option, and the seed leaves the faults out.
     for seed in 0..200 {
         let config = resolved("testbed = 'sim'\noption = ['reads=lease']", seed);
-        let run = contents(&config.nemesis, config.simulation.inbound_cut);
+        let run = contents(&config);
         assert!(!run.contains("clock-jump") && !run.contains("inbound-cut-leader"), "{config:?}");
     }
     for (text, option) in [
         ("nemesis = ['clock-jump']", "reads=lease"),
         ("nemesis = ['clock']\nclock-by = 'libfaketime'", "reads=lease"),
-        ("testbed = 'sim'\n[simulation]\ninbound-cut = 'leader'", "quorum=false"),
+        ("inbound-cut = 'leader'", "quorum=false"),
     ] {
         assert!(!seen(text, |config| config.option.clone()).contains(option), "{text}");
     }
-    assert!(contents(&["all=3s".to_owned()], None).contains("clock"));
 }
 
 #[test]

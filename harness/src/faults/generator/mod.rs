@@ -36,7 +36,7 @@ impl Action {
 pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
 
 /// A schedule, as operations of the nemesis thread: each fault is applied at its time and undone at the end of its duration.
-/// If the nemesis falls behind, its operations come as soon as it is free, in order.
+/// If the nemesis falls behind, its operations come as soon as it is free, in order; but see [`PlannedFaults::skipping_late`].
 ///
 /// A fault that waits for something is applied when that is so, and undone its duration later, or when it is so no more if that is
 /// what it waited for. Whether it is so is looked at every 10 ms. It ends with the run at the latest, and does not begin if less than a
@@ -57,6 +57,7 @@ pub struct PlannedFaults {
     unmet: Unmet,
     checks_at_ns: u64,
     ends_ns: u64,
+    skips_late: bool,
 }
 
 const NANOSECONDS_PER_MILLISECOND: u64 = 1_000_000;
@@ -65,6 +66,9 @@ const CHECK_EVERY_NS: u64 = 10 * NANOSECONDS_PER_MILLISECOND;
 
 /// A fault that waits and would have less of its time before the end of the run does not begin.
 const LEAST_NS: u64 = 1_000 * NANOSECONDS_PER_MILLISECOND;
+
+/// A fault whose time ended less than this ago is not late. Some steps take a tenth of a second, and some faults are shorter than that.
+const LATE_NS: u64 = 250 * NANOSECONDS_PER_MILLISECOND;
 
 const RETRY_AFTER_NS: u64 = 2_000 * NANOSECONDS_PER_MILLISECOND;
 
@@ -88,7 +92,7 @@ struct Tally {
     not_undone: Vec<u64>,
 }
 
-/// The faults that still wait, or waited in vain.
+/// The faults that still wait, waited in vain, or were skipped.
 #[derive(Clone, Debug, Default)]
 pub struct Unmet(Arc<Mutex<BTreeMap<u64, Scheduled>>>);
 
@@ -100,7 +104,7 @@ impl Unmet {
 
     /// What the history is to say of such a fault: the convention that checkers read.
     pub fn describe(fault: &Scheduled) -> Value {
-        let waited_for = fault.trigger.map(|trigger| trigger.to_string()).unwrap_or_default();
+        let waited_for = fault.trigger.map_or("the nemesis".to_owned(), |trigger| trigger.to_string());
         Value::fields([
             ("fault", Value::Int(i64::try_from(fault.id).unwrap_or(i64::MAX))),
             ("kind", Value::from(fault.fault.family().to_string())),
@@ -139,7 +143,31 @@ impl PlannedFaults {
             unmet: Unmet(Arc::new(Mutex::new(unmet))),
             checks_at_ns: 0,
             ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
+            skips_late: false,
         }
+    }
+
+    /// Whether faults are skipped whose time is over when the nemesis is free. Otherwise each of them would be applied and undone at once, and
+    /// would delay those after it: a nemesis that a few commands hold up for seconds would never catch up.
+    pub fn skipping_late(self, skips_late: bool) -> PlannedFaults {
+        PlannedFaults { skips_late, ..self }
+    }
+
+    fn skip_late(&mut self, now_ns: u64) {
+        while let Some(fault) = self.next_to_apply().filter(|fault| self.is_late(fault, now_ns)).cloned() {
+            self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| id != fault.id));
+            lock(&self.unmet.0).insert(fault.id, fault);
+        }
+    }
+
+    fn next_to_apply(&self) -> Option<&Scheduled> {
+        let (id, action) = step_of(&self.steps.front()?.1.value)?;
+        self.all.get(&id).filter(|_| action == Action::Apply)
+    }
+
+    fn is_late(&self, fault: &Scheduled, now_ns: u64) -> bool {
+        let at_ns = fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND);
+        fault.trigger.is_none() && now_ns.saturating_sub(at_ns) > duration_ns(fault).saturating_add(LATE_NS)
     }
 
     /// Those that still wait, live.
@@ -261,6 +289,9 @@ impl Generator for PlannedFaults {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         self.check_triggers(context.time_ns);
         self.try_again(context.time_ns);
+        if self.skips_late {
+            self.skip_late(context.time_ns);
+        }
         let next_check_ns = self.is_watching().then_some(self.checks_at_ns);
         let next_step_ns = self.steps.front().map(|(at_ns, _)| *at_ns);
         match (next_step_ns, next_check_ns) {

@@ -25,6 +25,31 @@ fn every_fault_is_applied_and_undone_at_its_time_and_an_undo_comes_before_an_app
     assert_eq!(seen, expected.map(|(at_ms, action, fault)| (at_ms, action.to_owned(), fault)));
 }
 
+#[test]
+fn a_nemesis_that_was_busy_skips_the_faults_whose_time_is_over_unless_each_is_needed() {
+    let faults = vec![
+        kill(0, 10, 20, None),
+        kill(1, 20, 5_000, None),
+        kill(2, 1_800, 20, None),
+        kill(3, 900, 50, None),
+    ];
+    let steps_at_two_seconds = |skips_late: bool| {
+        let schedule = Schedule { faults: faults.clone() };
+        let mut generator =
+            PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default)).skipping_late(skips_late);
+        let (threads, now_ns) = (Threads::new(1, Seed(1)), 2_000 * NANOSECONDS_PER_MILLISECOND);
+        let mut steps = Vec::new();
+        while generator.peek(&threads.context(now_ns)) == Peek::At(now_ns) {
+            steps.extend(step_of(&generator.take(&threads.context(now_ns)).op.value));
+        }
+        (steps, generator.unmet().faults().iter().map(|fault| fault.id).collect::<Vec<_>>())
+    };
+    let kept = vec![(1, Action::Apply), (2, Action::Apply), (2, Action::Undo)];
+    assert_eq!(steps_at_two_seconds(true), (kept, vec![0, 3]));
+    let (all, skipped) = steps_at_two_seconds(false);
+    assert_eq!((all.len(), skipped.len()), (7, 0));
+}
+
 /// The generator's only thread takes its steps for so long, in which it is told of these completions of clients; what it did, when, and how
 /// many faults still wait. `fails` says, of a time and a fault, whether that cannot be undone.
 fn run_for(

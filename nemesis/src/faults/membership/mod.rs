@@ -34,6 +34,7 @@ use crate::engine::Engine;
 use crate::evidence::Effect;
 use crate::kinds::{Aim, Row};
 use crate::protocol::ActiveFault;
+use crate::sequences;
 use crate::target::Target;
 
 /// What becomes of a node that is a member of the cluster with a vote.
@@ -85,6 +86,11 @@ pub(super) const KINDS: &[Row] = &[
         "membership-transfer",
         "another node becomes the leader (not with --testbed ssh)",
         |rng, aim| membership(MembershipChange::Transfer, rng, aim),
+    ),
+    Row::sequence(
+        "membership-partitioned",
+        "members are removed, or leadership is transferred, during a partition (not with --testbed ssh)",
+        sequences::partitioned_change,
     ),
 ];
 
