@@ -71,17 +71,12 @@ fn the_liveness_check_passes_on_a_correct_store_and_fails_without_check_quorum_o
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
     for (options, defect, failure) in [
-        ("--inbound-cut leader", "no-check-quorum", "which leads, receives nothing"),
-        (
-            "--inbound-cut follower --option check-quorum=false",
-            "no-prevote-livelock",
-            "a follower, receives nothing",
-        ),
+        ("--inbound-cut leader", "no-check-quorum", "did not replace it"),
+        ("--inbound-cut follower --option check-quorum=false", "no-prevote-livelock", "no stable leader"),
     ] {
         let test =
             format!("{USUAL_TEST} --nodes 3 --time-limit 1s --nemesis none --failover-time 300ms {options}");
-        let correct = run(directory.path(), &test).expect_code(0).run_directory();
-        assert!(fs::read_to_string(correct.join("history.jsonl")).unwrap().contains("\"inbound-cut\""));
+        run(directory.path(), &test).expect_code(0).expect_words(&["could send but not receive"]);
         let defective = run(directory.path(), &format!("{test} --recovery-timeout 10s --defect {defect}"));
         let verdict = verdict(&defective.expect_code(INVALID).run_directory());
         let reason = check_of(&verdict, "recovery")["reason"].to_string();

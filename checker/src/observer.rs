@@ -7,7 +7,7 @@
 //! | `digest` | `{"node": "n1", "applied": 123, "digest": "9f86…"}` | n1's state has that digest after the entry with index 123 |
 //! | `exit` | `{"node": "n1", "status": "exit 101", "expected": false, "log": ["…"]}` | n1's process ended; `expected` if the harness ended it; the last lines of its log, and `log-file`, where that is in the run directory. With `"environment": "its disk is full"` the environment was to blame, not the node |
 //! | `recovery` | `{"recovered": true, "what": "…", "after_ms": 812}` | whether the system came back when all faults were undone, in words, and how long it took if it did |
-//! | `no-progress` | `{"what": "…"}` | the system had recovered, and failed a liveness check |
+//! | `liveness` | `{"passed": true, "what": "…"}` | whether the system, once it had recovered, passed a liveness check, in words |
 //! | `final-reads` | `{"recovered": true}` | from here on clients only read what is there, after a recovery or without one |
 //! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log says that an invariant of its own is broken |
 //! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault that waited in vain: for an event, in words, or for a busy nemesis |

@@ -359,8 +359,8 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
     Err(failed(first.trim().to_owned()))
 }
 
-/// The modules of the kernel that faults of the network need.
-const PACKET_MODULES: [&str; 4] = ["xt_statistic", "xt_TEE", "xt_NFQUEUE", "nfnetlink_queue"];
+/// The modules of the kernel that faults of the network need, and partitions that drop only packets with data.
+const PACKET_MODULES: [&str; 5] = ["xt_length", "xt_statistic", "xt_TEE", "xt_NFQUEUE", "nfnetlink_queue"];
 
 /// The families of faults for which a testbed lacks a device or a module of the kernel. Of other machines nothing is known, so they count as
 /// machines without them. Nothing is tried, which takes longer.

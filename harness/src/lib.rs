@@ -10,7 +10,7 @@
 //! - [`run_directory`]: where a run keeps its files.
 //! - [`doctor`]: what this machine can do, and which faults it does not support; [`memory`]: how much memory it has.
 //!
-//! - `fail_fast`: checks a history while it is recorded.
+//! - `fail_fast`: checks a history while it is recorded; `liveness`: the check of `--inbound-cut`.
 //! - [`runner`]: one test from the testbed to the verdict; [`progress`]: what a person wants to know meanwhile.
 //! - [`verdict`]: from a history and the description of its run to the verdict.
 //!
@@ -22,6 +22,7 @@ pub mod doctor;
 mod fail_fast;
 pub mod faults;
 pub mod interpreter;
+mod liveness;
 pub mod memory;
 pub mod progress;
 pub mod run_directory;

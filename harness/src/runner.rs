@@ -13,7 +13,7 @@ use labrys_checker::Budget;
 use labrys_checker::invariants::ENDED_BY_ENVIRONMENT;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_history::{MonotonicClock, Process, ReadOptions, Recorder, Value, read_history};
-use labrys_nemesis::{FailpointCommands, Fault, PartitionShape, Request, Schedule, Target, View};
+use labrys_nemesis::{FailpointCommands, Request, Schedule, View};
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any};
 use labrys_workloads::{Workload, WorkloadError, WorkloadOptions, register};
 use tokio::sync::watch;
@@ -27,14 +27,14 @@ use crate::faults::{
 use crate::interpreter::{
     Counters, Equipment, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
 };
+use crate::liveness::liveness;
 use crate::memory::half_of_the_memory_bytes;
 use crate::progress::{Phase, Progress};
 use crate::rig::Rig;
 use crate::run_directory::RunDirectory;
 use crate::supervisor::TestNamespaces;
 use crate::system::{
-    Cluster, Readiness, System, Unhealthy, observed, recovery, set_up_and_start, wait_for_progress,
-    wait_until_recovered,
+    Cluster, Readiness, System, Unhealthy, observed, recovery, set_up_and_start, wait_until_recovered,
 };
 pub use crate::testbed::disks::DISK_PROCESS;
 use crate::verdict::{check_run, with_finding};
@@ -128,9 +128,7 @@ async fn run_on(
     stage.note_unmet(&mut warnings)?;
 
     enter(Phase::Recovering);
-    let unhealed = stage.heal(&mut warnings).err();
-    let is_complete = !stop.is_given() && unhealed.is_none();
-    let has_recovered = stage.wait_for_recovery(&rig.cluster, config, is_complete, &mut warnings).await?;
+    let (has_recovered, unhealed) = stage.recover(&rig.cluster, config, stop, &enter, &mut warnings).await?;
     enter(Phase::FinalReads);
     stage.perform_finally(has_recovered).await?;
     enter(Phase::TearingDown);
@@ -281,53 +279,37 @@ impl Stage {
         tokio::task::block_in_place(|| faults.heal(&*self.recorder))
     }
 
-    /// Waits for the system. Whether it has recovered, and after how long or why not, is in the history. Only a run that `is_complete` has its
-    /// liveness check.
-    async fn wait_for_recovery(
+    /// Undoes the faults, waits for the system, and checks its liveness. The history says what came of that. The result is whether the system has
+    /// recovered, and what the nemesis failed to do.
+    async fn recover(
         &mut self,
         cluster: &Cluster,
         config: &TestConfig,
-        is_complete: bool,
+        stop: &Stop,
+        enter: &(dyn Fn(Phase) + Sync),
         warnings: &mut Vec<String>,
-    ) -> Result<bool> {
-        let started = Instant::now();
+    ) -> Result<(bool, Option<anyhow::Error>)> {
+        let mut unhealed = self.heal(warnings).err();
+        let recovering = Instant::now();
         let mut health = recovered(cluster, config.recovery_timeout).await?;
-        let after_ms = started.elapsed().as_millis() as u64;
-        if health.is_ok() && is_complete && config.inbound_cut != InboundCut::None {
-            health = self.check_liveness(cluster, config, warnings).await?;
+        let after_ms = recovering.elapsed().as_millis() as u64;
+        if config.inbound_cut != InboundCut::None && health.is_ok() && unhealed.is_none() && !stop.is_given()
+        {
+            enter(Phase::CheckingLiveness);
+            let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
+            unhealed = self.heal(&mut Vec::new()).err();
+            health = recovered(cluster, config.recovery_timeout).await?;
+            match seen {
+                // If a node has ended in the meantime, the others may have had no majority.
+                Ok(seen) => {
+                    seen.filter(|_| health.is_ok()).map_or(Ok(()), |seen| self.note("liveness", seen))?
+                }
+                Err(error) => unhealed = Some(error),
+            }
         }
         let has_recovered = health.is_ok();
         self.recorder.record(recovery(after_ms, health.err()))?;
-        Ok(has_recovered)
-    }
-
-    /// One node receives nothing until the others have made progress. Then the system must recover once more: whether it does.
-    async fn check_liveness(
-        &mut self,
-        cluster: &Cluster,
-        config: &TestConfig,
-        warnings: &mut Vec<String>,
-    ) -> Result<Readiness> {
-        let is_chosen =
-            |leader: &str, node: &str| (node == leader) == (config.inbound_cut == InboundCut::Leader);
-        let leader = cluster.signals().leader.filter(|(_, term)| *term > 0);
-        let node = leader
-            .and_then(|(leader, _)| config.node_names().into_iter().find(|node| is_chosen(&leader, node)));
-        let (Some(faults), Some(node)) = (&self.faults, node) else {
-            warnings.push(
-                "--inbound-cut had no effect: no node says that it leads, and in which term".to_owned(),
-            );
-            return Ok(Ok(()));
-        };
-        // With a plain cut, TCP would soon stop the node from sending, too.
-        let cut = Fault::partition(PartitionShape::InboundData(Target::Named(vec![node.clone()])));
-        tokio::task::block_in_place(|| faults.apply_unscheduled(&cut))?;
-        self.note("inbound-cut", Value::from(node.as_str()))?;
-        if let Err(what) = wait_for_progress(cluster, &node, config).await {
-            self.note("no-progress", Value::fields([("what", Value::from(what))]))?;
-        }
-        tokio::task::block_in_place(|| faults.heal(&*self.recorder))?;
-        recovered(cluster, config.recovery_timeout).await
+        Ok((has_recovered, unhealed))
     }
 
     async fn perform_finally(&mut self, recovered: bool) -> Result<()> {

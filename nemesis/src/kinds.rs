@@ -206,7 +206,7 @@ impl FromStr for FaultKind {
         let target = target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
         let kind = FaultKind { row, target };
         if kind.target.is_some() && !kind.takes_target() {
-            return Err(unknown(&format!("`{name}` chooses its nodes itself; leave the target out")));
+            return Err(format!("`{text}`: `{name}` chooses its nodes itself; leave the target out"));
         }
         Ok(kind)
     }

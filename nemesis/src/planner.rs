@@ -6,7 +6,7 @@
 //! the seed, so that naming one more kind leaves the faults of the others as they were.
 //!
 //! Faults of any scale are frequent. So their kinds take turns: in each *episode*, about [`KINDS_AT_ONCE`] random ones are active. One run then
-//! has many combinations, and the nemesis can keep up with the plan.
+//! has many combinations, and the nemesis can keep up with the plan. One more kind then takes turns away from the others.
 //!
 //! Every kind that a cluster of this size can have gets at least one fault, however short the run, as long as there are
 //! [`MINIMUM_INTERVAL_MS`] between the fault-free periods ([`kinds_without_faults`] says which got none, and why): a kind that

@@ -150,7 +150,7 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
 }
 
 /// A change of the members or of the leader that some nodes do not learn of (Ongaro, *Consensus: Bridging Theory and Practice*, 2014, sections
-/// 3.10, 4.1 and 4.2.3). The partition ends before the change is undone, which needs a majority.
+/// 3.10, 4.1 and 4.2.3). Undoing the change needs a majority, so it comes after the partition, unless a limit on outages shortens it.
 pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
     use MembershipChange::{Remove, Transfer};
     if window.node_count < 3 {

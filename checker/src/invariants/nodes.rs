@@ -166,13 +166,18 @@ fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     if let Some((_, (_, _, Some(after_ms)))) = seen.last() {
         numbers.push(("recovery_ms", (*after_ms).into()));
     }
-    let stuck = observed(history, "no-progress", "{what: string}", |value| text(value, "what"))?;
-    if let Some((event, what)) = stuck.into_iter().next() {
-        return Ok(verdict(name, numbers, vec![Evidence::Broken { what, events: vec![event] }]));
-    }
+    let liveness = observed(history, "liveness", "{passed: boolean, what: string}", |value| {
+        let Some(Value::Bool(passed)) = value.get("passed") else { return None };
+        Some((*passed, text(value, "what")?))
+    })?;
     let failed = seen.into_iter().find(|(_, (recovered, ..))| !recovered);
-    let validity = if failed.is_some() { Validity::Unknown } else { Validity::Valid };
-    let reason = failed.map(|(_, (_, what, _))| what).unwrap_or_default();
+    let (validity, reason) = match (failed, liveness.into_iter().next()) {
+        (Some((_, (_, what, _))), _) => (Validity::Unknown, what),
+        (None, Some((event, (false, what)))) => {
+            return Ok(verdict(name, numbers, vec![Evidence::Broken { what, events: vec![event] }]));
+        }
+        (None, passed) => (Validity::Valid, passed.map(|(_, (_, what))| what).unwrap_or_default()),
+    };
     Ok(CheckVerdict::new(name, validity, reason, numbers))
 }
 

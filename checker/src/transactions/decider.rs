@@ -176,7 +176,14 @@ impl Question<'_> {
         if anomaly.is_some() || self.has_order(transactions, &accesses, constraints, usize::MAX, meter)? {
             return Ok(anomaly);
         }
-        let what = format!("no order of all transactions that {level} allows explains what was read");
+        let mut what = format!("no order of all transactions that {level} allows explains what was read");
+        if self.lists.is_none()
+            && Assumption::implied_by(level).max(self.isolation.assumption) < Assumption::LinearizableKeys
+        {
+            what.push_str(
+                ". With --assume linearizable-keys, a cycle may show which transactions are involved",
+            );
+        }
         Ok(Some(Evidence::Broken { what, events: Vec::new() }))
     }
 

@@ -88,12 +88,18 @@ impl InboundCut {
         }
     }
 
+    /// What is done to this node.
+    pub fn in_words(self, node: &str) -> String {
+        format!("with --inbound-cut {}, {node} could send but not receive", self.name())
+    }
+
     /// What is wrong if the check fails with this node.
     pub fn failure(self, node: &str) -> String {
-        match self {
-            InboundCut::Leader => format!("no progress since {node}, which leads, receives nothing"),
-            _ => format!("no leader leads for long since {node}, a follower, receives nothing"),
-        }
+        let wrong = match self {
+            InboundCut::Leader => "the other nodes did not replace it",
+            _ => "the other nodes found no stable leader",
+        };
+        format!("{}, and {wrong}", self.in_words(node))
     }
 }
 
@@ -238,6 +244,9 @@ impl TestConfig {
     pub(super) fn check_faults(&self) -> Result<(), ConfigError> {
         check(self.inbound_cut == InboundCut::None || self.nodes > 2, "--inbound-cut", || {
             "the other nodes must be a majority. Use --nodes 3 or more".to_owned()
+        })?;
+        check(self.inbound_cut == InboundCut::None || self.testbed != ATTACHED, "--inbound-cut", || {
+            "it works only with nodes that Labrys starts. Remove it, or --attach".to_owned()
         })?;
         self.check_simulated_faults()?;
         self.check_faults_on_machines()?;

@@ -242,7 +242,7 @@ options! {
     /// How long the cluster may take to start, and to recover after the faults are undone
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
-    /// Liveness check after the recovery: this node sends but receives nothing, and the others must make progress. Needs three nodes that
+    /// Liveness check after the recovery: this node sends but receives nothing, and the others must have a leader. Needs three nodes that
     /// say who leads
     [value_name = "NODE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
     /// What clock faults change: own (the system's own clock, if it has one) or libfaketime (the wall clock of its process)

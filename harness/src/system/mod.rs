@@ -44,7 +44,7 @@ pub(crate) use program::not_found;
 pub use program::{find_program, find_programs};
 pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
 pub use variables::Variables;
-pub use wait::{Unhealthy, set_up_and_start, wait_for_progress, wait_until_ready, wait_until_recovered};
+pub use wait::{Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered};
 
 /// A system that can be tested.
 #[derive(Clone)]

@@ -7,7 +7,6 @@ use anyhow::Result;
 use thiserror::Error;
 
 use super::{Cluster, Readiness};
-use crate::config::{InboundCut, TestConfig};
 
 const BETWEEN_CHECKS: Duration = Duration::from_millis(20);
 
@@ -44,28 +43,6 @@ pub async fn wait_until_ready(cluster: &Cluster, within: Duration) -> Result<()>
 /// Waits until the system is whole again. That it is not may be the system's fault: whoever checks the run has the observations for that.
 pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result<()> {
     wait(cluster, "recovered", within, || cluster.recovery()).await
-}
-
-/// Waits until the other nodes make progress, while `node` sends but receives nothing: what is wrong if they do not. Nodes must say who leads.
-pub async fn wait_for_progress(cluster: &Cluster, node: &str, config: &TestConfig) -> Readiness {
-    let stable = match config.inbound_cut {
-        InboundCut::Follower => config.failover_time.saturating_mul(InboundCut::STABLE_FAILOVER_TIMES),
-        _ => Duration::ZERO,
-    };
-    let begin = Instant::now();
-    let (mut term, mut since) = (0, begin);
-    while begin.elapsed() < config.recovery_timeout.saturating_add(stable) {
-        let signals = cluster.signals();
-        if signals.newest_term_led != term {
-            (term, since) = (signals.newest_term_led, Instant::now());
-        }
-        let is_led = signals.leader.is_some_and(|(leader, led)| leader != node && led == term);
-        if is_led && since.elapsed() >= stable {
-            return Ok(());
-        }
-        tokio::time::sleep(BETWEEN_CHECKS).await;
-    }
-    Err(config.inbound_cut.failure(node))
 }
 
 async fn wait<F, Asked>(cluster: &Cluster, what: &'static str, within: Duration, ask: F) -> Result<()>

@@ -51,6 +51,9 @@ pub const DRAWN: &[&str] = &[
 /// Kinds of faults that can drop old changes. A watch that has still to return them then fails, and the verdict is unknown.
 const COMPACTING: [&str; 3] = ["all", "application", "application-compact"];
 
+/// Kinds of faults that drop only packets with data, as the liveness check does. Machines with network faults have the module for that.
+const DROPPING_DATA: [&str; 2] = ["partition-inbound-data", "membership-partitioned"];
+
 /// The given options, and what `seed` draws for those that are missing. `missing` are the families of faults that the testbed does not support.
 pub fn drawn(given: TestOptions, seed: Seed, description: &Description, missing: &[Family]) -> TestOptions {
     let swarm = Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, missing };
@@ -241,7 +244,7 @@ impl<'a> Swarm<'a> {
     /// One of the liveness checks that the system passes with its options.
     fn inbound_cut(&self, nodes: usize, excluded: &BTreeSet<&str>) -> Option<InboundCut> {
         let is_possible =
-            self.description.tolerates_inbound_cuts && nodes > 2 && self.has_family(Family::Partition);
+            self.description.tolerates_inbound_cuts && nodes > 2 && self.has_family(Family::Network);
         let mut cuts = vec![InboundCut::Leader, InboundCut::Follower];
         cuts.retain(|cut| is_possible && !excluded.contains(liveness_check(*cut)));
         cuts.choose(&mut self.rng("inbound-cut")).copied()
@@ -302,6 +305,7 @@ impl<'a> Swarm<'a> {
         let has_failpoints = self.description.when.contains_key(&Condition::Failpoints);
         let window = Window { node_count: nodes, duration_ms: 1_000 };
         is_supported
+            && (self.has_family(Family::Network) || !DROPPING_DATA.contains(&kind.what()))
             && (has_failpoints || kind.what() != "application-failpoint")
             && !kind.generate(&mut Seed(0).rng(), window).is_empty()
     }

@@ -198,6 +198,11 @@ fn a_testbed_gets_only_what_it_supports() {
         drawn(TestOptions::default(), Seed(seed), &description, &missing).nemesis.unwrap_or_default()
     });
     assert!({ kinds }.all(|kind| !kind.starts_with("disk") && !kind.starts_with("power-cut")));
+    for seed in 0..200 {
+        let options = drawn(TestOptions::default(), Seed(seed), &description, &[Family::Network]);
+        let drops_data = options.nemesis.iter().flatten().any(|kind| DROPPING_DATA.contains(&what(kind)));
+        assert!(!drops_data && options.inbound_cut.is_none(), "{options:?}");
+    }
 }
 
 #[test]

@@ -1,0 +1,85 @@
+//! The liveness check of `--inbound-cut` on real nodes: one node sends but receives nothing, and the others must have a leader.
+//!
+//! It rests on what the nodes say of their role and their term. Whether that leader commits anything is not checked.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use labrys_history::Value;
+use labrys_nemesis::{Fault, PartitionShape, Target};
+
+use crate::config::{InboundCut, TestConfig};
+use crate::faults::FaultDriver;
+use crate::interpreter::Stop;
+use crate::system::{Cluster, ClusterSignals};
+
+const BETWEEN_CHECKS: Duration = Duration::from_millis(20);
+
+/// What is known of the nodes is a little older than their recovery.
+const LEADER_KNOWN_WITHIN: Duration = Duration::from_secs(5);
+
+/// Cuts a node of a recovered cluster off, and leaves it so: the value of the event `liveness`. `None` if the run is stopped before.
+///
+/// # Errors
+/// The nodes do not say who leads, or the nemesis failed.
+pub(crate) async fn liveness(
+    cluster: &Cluster,
+    faults: Option<&FaultDriver>,
+    config: &TestConfig,
+    stop: &Stop,
+) -> Result<Option<Value>> {
+    let (cut, is_of_leader) = (config.inbound_cut, config.inbound_cut == InboundCut::Leader);
+    let node = wait(cluster, LEADER_KNOWN_WITHIN, |signals| {
+        let leader = newest_leader(signals)?;
+        config.node_names().into_iter().find(|node| (*node == leader) == is_of_leader)
+    });
+    let node = node
+        .await
+        .context("--inbound-cut: no node says that it leads, and in which term. Remove the option")?;
+    // With a plain cut, TCP would soon stop the node from sending, too.
+    let fault = Fault::partition(PartitionShape::InboundData(Target::Named(vec![node.clone()])));
+    let faults = faults.context("--inbound-cut: this testbed has no faults. Remove the option")?;
+    tokio::task::block_in_place(|| faults.apply_unscheduled(&fault))?;
+
+    let stable = config.failover_time.saturating_mul(InboundCut::STABLE_FAILOVER_TIMES);
+    let (within, begin) = (config.recovery_timeout.saturating_add(stable), Instant::now());
+    let (mut term, mut since) = (0, begin);
+    let leader = wait(cluster, within, |signals| {
+        if signals.newest_term_led != term {
+            (term, since) = (signals.newest_term_led, Instant::now());
+        }
+        newest_leader(signals)
+            .filter(|leader| if is_of_leader { *leader != node } else { since.elapsed() >= stable })
+    });
+    let leader = tokio::select! {
+        leader = leader => leader,
+        () = stop.given() => return Ok(None),
+    };
+    let seconds = begin.elapsed().as_secs_f64();
+    let what = match &leader {
+        Some(leader) => format!("{}, and {leader} led after {seconds:.1} s", cut.in_words(&node)),
+        None => format!("{} within {seconds:.0} s. See docs/faults.md#liveness", cut.failure(&node)),
+    };
+    Ok(Some(Value::fields([("passed", Value::Bool(leader.is_some())), ("what", Value::from(what))])))
+}
+
+fn newest_leader(signals: ClusterSignals) -> Option<String> {
+    let (leader, term) = signals.leader?;
+    (term > 0 && term >= signals.newest_term_led).then_some(leader)
+}
+
+/// The first result of `find`; `None` if there is none in time.
+async fn wait<T>(
+    cluster: &Cluster,
+    within: Duration,
+    mut find: impl FnMut(ClusterSignals) -> Option<T>,
+) -> Option<T> {
+    let begin = Instant::now();
+    loop {
+        let found = find(cluster.signals());
+        if found.is_some() || begin.elapsed() >= within {
+            return found;
+        }
+        tokio::time::sleep(BETWEEN_CHECKS).await;
+    }
+}
