@@ -196,6 +196,13 @@ impl Journal {
     }
 }
 
+impl Drop for Journal {
+    /// Closing the file is not enough: a child that another thread starts shares the lock until it executes its program.
+    fn drop(&mut self) {
+        let _ = self.file.unlock();
+    }
+}
+
 /// Reads a journal without opening it for writing; its nemesis may be alive.
 ///
 /// # Errors
@@ -337,6 +344,16 @@ mod tests {
         let (journal, _) = open(&path);
         assert!(matches!(Journal::open_existing(&path), Err(JournalError::InUse { .. })));
         assert!(read_journal(&path).unwrap().run.is_some());
+        drop(journal);
+        Journal::open_existing(&path).unwrap();
+    }
+
+    #[test]
+    fn a_closed_journal_is_free_although_a_child_still_has_its_descriptor() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("journal.jsonl");
+        let (journal, _) = open(&path);
+        let _inherited = journal.file.try_clone().unwrap();
         drop(journal);
         Journal::open_existing(&path).unwrap();
     }
