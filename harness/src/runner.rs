@@ -273,8 +273,8 @@ impl Stage {
     }
 
     /// Undoes whatever is applied. What failed in its time, and now succeeds, is a warning. What cannot be undone shows in the recovery as well.
-    fn heal(&self, warnings: &mut Vec<String>) -> Result<()> {
-        let Some(faults) = &self.faults else { return Ok(()) };
+    fn heal(&self, warnings: &mut Vec<String>) -> Result<Readiness> {
+        let Some(faults) = &self.faults else { return Ok(Ok(())) };
         warnings.extend(faults.mishaps());
         tokio::task::block_in_place(|| faults.heal(&*self.recorder))
     }
@@ -289,9 +289,15 @@ impl Stage {
         enter: &(dyn Fn(Phase) + Sync),
         warnings: &mut Vec<String>,
     ) -> Result<(bool, Option<anyhow::Error>)> {
-        let mut unhealed = self.heal(warnings).err();
+        let (members, mut unhealed) = match self.heal(warnings) {
+            Ok(members) => (members, None),
+            Err(error) => (Ok(()), Some(error)),
+        };
         let recovering = Instant::now();
-        let mut health = recovered(cluster, config.recovery_timeout).await?;
+        let mut health = match members {
+            Ok(()) => recovered(cluster, config.recovery_timeout).await?,
+            missing => missing,
+        };
         let after_ms = recovering.elapsed().as_millis() as u64;
         if config.inbound_cut != InboundCut::None && health.is_ok() && unhealed.is_none() && !stop.is_given()
         {

@@ -2,7 +2,7 @@
 //!
 //! Without a working majority, or without a leader, operations wait, whatever the system does: a run that spends most of its time so exercises
 //! little. Which nodes a fault hits is decided only when it begins. So the plan assumes the worst: a target is as many nodes as it can be,
-//! and faults at the same time hit different ones, unless they begin together at the leader.
+//! and faults at the same time hit different ones, unless they begin together at the leader or at the same numbers.
 //!
 //! Pure. O(a log a) for each fault, where a faults are active at the same time.
 
@@ -25,13 +25,13 @@ pub(crate) struct Outages<'a> {
     until_ms: u64,
     /// Ends of the faults that last, each with the number of nodes that it takes.
     active: Vec<(u64, usize)>,
-    /// When the last fault began that takes the leader.
-    leader_lost_ms: Option<u64>,
+    /// When the last fault began that takes the leader or numbered nodes, and which.
+    last_lost: Option<(u64, Target)>,
 }
 
 impl Outages<'_> {
     pub(crate) fn new(config: &PlanConfig) -> Outages<'_> {
-        Outages { config, total_ms: 0, until_ms: 0, active: Vec::new(), leader_lost_ms: None }
+        Outages { config, total_ms: 0, until_ms: 0, active: Vec::new(), last_lost: None }
     }
 
     /// The fault, shorter if it has to be; `None` if the budget does not allow it at all.
@@ -52,8 +52,10 @@ impl Outages<'_> {
     fn add(&mut self, fault: &Scheduled) -> bool {
         let at_ms = fault.at_ms;
         self.active.retain(|(ends_ms, _)| *ends_ms > at_ms);
-        let is_of_leader = fault.fault.target() == Some(&Target::Leader);
-        let is_counted = is_of_leader && self.leader_lost_ms == Some(at_ms);
+        let certain =
+            fault.fault.target().filter(|target| matches!(target, Target::Leader | Target::Numbers(_)));
+        let lost = certain.map(|target| (at_ms, target.clone()));
+        let is_counted = lost.is_some() && lost == self.last_lost;
         let nodes = if is_counted { 0 } else { nodes_lost(&fault.fault, self.config) };
         self.active.push((at_ms.saturating_add(fault.duration_ms), nodes));
         let without_leader_ms = leaderless_ms(&fault.fault, fault.duration_ms, self.config.failover_ms);
@@ -68,8 +70,8 @@ impl Outages<'_> {
             self.active.pop();
             return false;
         }
-        if is_of_leader && nodes > 0 {
-            self.leader_lost_ms = Some(at_ms);
+        if lost.is_some() && nodes > 0 {
+            self.last_lost = lost;
         }
         self.total_ms = total_ms;
         self.until_ms = self.until_ms.max(ends_ms);
@@ -250,6 +252,23 @@ mod tests {
         let of_unlimited = unlimited.faults.iter().filter(|fault| fault.at_ms > 2_000);
         let times = |fault: &Scheduled| (fault.at_ms, fault.duration_ms);
         assert!(late().count() > 20 && late().map(times).eq(of_unlimited.map(times)), "{faults:?}");
+    }
+
+    #[test]
+    fn nodes_that_are_cut_off_and_removed_at_once_are_lost_once() {
+        let config = config("none", 3);
+        let durations_ms = |removed: usize| {
+            let cut = Fault::partition(PartitionShape::Apart(Target::Numbers(vec![1])));
+            let change = crate::faults::MembershipChange::Remove;
+            let removal = Fault::Membership { target: Target::Numbers(vec![removed]), change };
+            let mut outages = Outages::new(&config);
+            [cut, removal].map(|fault| {
+                let fault = Scheduled { id: 0, at_ms: 4_000, duration_ms: 4_000, fault, trigger: None };
+                outages.fit(fault).map(|fault| fault.duration_ms)
+            })
+        };
+        assert_eq!(durations_ms(1), [Some(4_000), Some(4_000)]);
+        assert_eq!(durations_ms(2), [Some(4_000), Some(1_000)], "two of three nodes are an outage");
     }
 
     #[test]

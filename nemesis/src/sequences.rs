@@ -156,16 +156,28 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
     if window.node_count < 3 {
         return Vec::new();
     }
-    let few = Target::Numbers(some_numbers(rng, 1..=largest_minority(window.node_count), window.node_count));
+    let nodes = some_numbers(rng, window.node_count..=window.node_count, window.node_count);
+    let most = largest_minority(window.node_count);
+    let numbers = |range: std::ops::Range<usize>| Target::Numbers(nodes[range].to_vec());
+    let few = numbers(0..rng.random_range(1..=most));
+    let (mut parts, mut from_ms) = (Vec::new(), 0);
     let (shape, target, change) = match rng.random_range(0..3) {
         0 => (PartitionShape::InboundData(Target::Leader), Target::One, Transfer),
-        1 => (PartitionShape::LeaderMinority, few, Remove),
-        _ => (PartitionShape::Apart(few.clone()), few, Remove),
+        1 => (PartitionShape::Apart(few.clone()), few, Remove),
+        // A leader in a minority is asked to remove so many of the others that it would have a majority.
+        _ => {
+            from_ms = window.duration_ms / 8;
+            parts.push(part(
+                0,
+                from_ms.max(1),
+                Fault::Membership { target: numbers(0..1), change: Transfer },
+            ));
+            (PartitionShape::Apart(numbers(0..most)), numbers(most..2 * most), Remove)
+        }
     };
-    vec![
-        part(0, window.duration_ms.div_ceil(2), Fault::partition(shape)),
-        part(0, window.duration_ms, Fault::Membership { target, change }),
-    ]
+    parts.push(part(from_ms, window.duration_ms.div_ceil(2), Fault::partition(shape)));
+    parts.push(part(from_ms, window.duration_ms - from_ms, Fault::Membership { target, change }));
+    parts
 }
 
 /// The same clocks gain and lose the same by turns. A clock never runs back, so this is as far as it can be shaken.

@@ -10,8 +10,8 @@ use anyhow::{Result, anyhow};
 use async_trait::async_trait;
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
 use labrys_nemesis::{
-    ClientError, Fault, FaultReport, FileError, InjectedFault, Nodes, Request, RunTag, Schedule,
-    ScheduleWriter, Scheduled, View, resolve,
+    ClientError, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes, Request, RunTag,
+    Schedule, ScheduleWriter, Scheduled, View, resolve,
 };
 use labrys_seed::{Rng, Seed};
 use labrys_workloads::Op;
@@ -21,6 +21,7 @@ use super::generator::{Action, operation, step_of};
 use super::link::{ENDS_WITHIN, FaultLink};
 use crate::interpreter::{EventSink, NemesisDriver};
 use crate::process::lock;
+use crate::system::Readiness;
 use crate::testbed::NetnsTestbedConfig;
 
 /// What the nemesis process is told when it starts: the content of its set-up file.
@@ -152,6 +153,8 @@ impl FaultDriver {
             Err(error) if action == Action::Apply || error.is::<FileError>() => {
                 state.failure.get_or_insert(error);
             }
+            // Only a cluster that works takes its members back, and other faults may keep it from that for a while.
+            Err(_) if resolved.family() == Family::Membership => {}
             // Tried again, at the end at the latest; a node that exits whenever it is started again is the system's fault, and the history shows it.
             Err(error) => {
                 state.mishaps.entry(planned.id).or_insert_with(|| error.to_string());
@@ -228,8 +231,12 @@ impl FaultDriver {
     }
 
     /// Undoes whatever is still applied, because the run was stopped or an undo failed; in the history and in `schedule.jsonl`
-    /// as if it had been its time. What cannot be undone is written down too, and an error.
-    pub fn heal(&self, history: &dyn EventSink) -> Result<()> {
+    /// as if it had been its time. What cannot be undone is written down too. The result is why the cluster does not take its members back, if it
+    /// does not: that is up to the system.
+    ///
+    /// # Errors
+    /// Any other fault cannot be undone.
+    pub fn heal(&self, history: &dyn EventSink) -> Result<Readiness> {
         let mut state = lock(&self.state);
         let still_applied = self.planned.values().filter_map(|planned| {
             let resolved = state.injected.get(&planned.id)?.resolved.clone();
@@ -247,7 +254,21 @@ impl FaultDriver {
             self.ended(&mut state, id, end)?;
             history.record(nemesis_event(op, value, error))?;
         }
-        answer.map(drop).map_err(|error| anyhow!("the nemesis could not undo everything: {error}"))
+        let is_of_members = |id: &u64| {
+            self.planned.get(id).is_some_and(|planned| planned.fault.family() == Family::Membership)
+        };
+        match answer {
+            Ok(_) => Ok(Ok(())),
+            Err(ClientError::Refused(Failure { faults, left_behind, .. }))
+                if !left_behind.is_empty() && left_behind.iter().all(is_of_members) =>
+            {
+                let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
+                let why = left.flat_map(|report| &report.failures).next_back();
+                let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
+                Ok(Err(format!("the cluster did not take its members back{why}")))
+            }
+            Err(error) => Err(anyhow!("the nemesis could not undo everything: {error}")),
+        }
     }
 
     /// What could not be undone at its time, in words: why it could not when that was tried first.
@@ -322,7 +343,7 @@ mod tests {
     use std::process::Command;
 
     use labrys_history::{Event, MonotonicClock};
-    use labrys_nemesis::{Evidence, Failure, Fault, Outcome, Target, read_schedule};
+    use labrys_nemesis::{Evidence, Fault, MembershipChange, Outcome, Target, read_schedule};
 
     use super::*;
     use crate::faults::link::NemesisProcess;
@@ -337,6 +358,10 @@ mod tests {
     impl Bench {
         /// A driver of a nemesis that gives these answers, whatever it is asked, and then none.
         fn new(answers: Vec<Outcome>) -> Bench {
+            Bench::with(Fault::Pause { target: Target::One }, answers)
+        }
+
+        fn with(fault: Fault, answers: Vec<Outcome>) -> Bench {
             // Only where there is nothing to wait for is the wait short.
             let answers_within = Duration::from_millis(if answers.is_empty() { 500 } else { 60_000 });
             let responses = answers.into_iter().map(|answer| {
@@ -348,13 +373,7 @@ mod tests {
             command.args(["-c", &script]);
             let process = NemesisProcess::spawn(command, answers_within).expect("a shell");
             let directory = tempfile::tempdir().expect("a directory");
-            let fault = Scheduled {
-                id: 0,
-                at_ms: 1,
-                duration_ms: 1,
-                fault: Fault::Pause { target: Target::One },
-                trigger: None,
-            };
+            let fault = Scheduled { id: 0, at_ms: 1, duration_ms: 1, fault, trigger: None };
             let clock = Arc::new(MonotonicClock::start());
             let driver = FaultDriver::new(
                 Box::new(process),
@@ -419,7 +438,7 @@ mod tests {
                 assert!(bench.perform(Action::Undo).is_some());
             }
             assert_eq!(bench.driver.active(), ["pause n1"]);
-            bench.driver.heal(&bench.sink).expect("healed");
+            assert_eq!(bench.driver.heal(&bench.sink).expect("healed"), Ok(()));
             assert_eq!(bench.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
             let [fault] = &bench.schedule()[..] else { panic!("{:?}", bench.schedule()) };
             assert!(fault.took_effect && fault.undone_at_ms.is_some());
@@ -451,6 +470,17 @@ mod tests {
         assert_eq!(bench.steps(), [step("invoke", false, None), step("complete", true, None)]);
         let [fault] = &bench.schedule()[..] else { panic!("{:?}", bench.schedule()) };
         assert_eq!((fault.undone_at_ms, fault.errors.len()), (None, 1));
+    }
+
+    #[test]
+    fn members_that_do_not_come_back_are_a_failure_of_the_system_and_not_of_the_nemesis() {
+        let removal = Fault::Membership { target: Target::One, change: MembershipChange::Remove };
+        let bench = Bench::with(removal, vec![Ok(vec![report()]), refused(), refused()]);
+        bench.perform(Action::Apply);
+        assert!(bench.perform(Action::Undo).is_some());
+        assert_eq!(bench.driver.mishaps(), Vec::<String>::new());
+        let healed = bench.driver.heal(&bench.sink).expect("no error");
+        assert_eq!(healed, Err("the cluster did not take its members back".to_owned()));
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
 /// what it waited for. Whether it is so is looked at every 10 ms. It ends with the run at the latest, and does not begin if less than a
 /// second of its time is left by then: it would meet no operation.
 ///
-/// A fault that could not be undone is tried again after 2 s, and then after twice as long each time, while the run lasts.
+/// A fault that could not be undone is tried again after 0.5 s, and then after twice as long each time, while the run lasts.
 pub struct PlannedFaults {
     steps: VecDeque<(u64, Op)>,
     all: BTreeMap<u64, Scheduled>,
@@ -70,7 +70,7 @@ const LEAST_NS: u64 = 1_000 * NANOSECONDS_PER_MILLISECOND;
 /// A fault whose time ended less than this ago is not late. Some steps take a tenth of a second, and some faults are shorter than that.
 const LATE_NS: u64 = 250 * NANOSECONDS_PER_MILLISECOND;
 
-const RETRY_AFTER_NS: u64 = 2_000 * NANOSECONDS_PER_MILLISECOND;
+const RETRY_AFTER_NS: u64 = 500 * NANOSECONDS_PER_MILLISECOND;
 
 struct Waiting {
     fault: Scheduled,

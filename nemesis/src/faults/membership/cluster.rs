@@ -9,6 +9,7 @@ use super::steps::{self, Change, Members, Standing, Step};
 use crate::commands::{CommandLine, MembershipCommands};
 use crate::engine::Engine;
 use crate::evidence::Effect;
+use crate::faults::Family;
 use crate::faults::application::run;
 use crate::faults::injector::{Done, Node, Problem};
 use crate::faults::resource::is_suspended;
@@ -49,8 +50,11 @@ impl<'a> Cluster<'a> {
         let nodes = daemons.filter_map(|(name, daemon)| {
             Some((name.as_str(), daemon.commands.as_ref()?.membership.as_deref()?))
         });
-        // Other faults have their times, too, and may have to end before the members can be changed.
-        let patience = Patience { settle_ms: node.engine.patience.settle_ms / 2, ..node.engine.patience };
+        // While the nemesis waits here, it ends no other fault, and that one may be what keeps the cluster from changing.
+        let mut others = node.engine.active_besides(node.fault_id());
+        let is_disturbed = others.any(|other| other.resolved.family() != Family::Membership);
+        let settle_ms = node.engine.patience.settle_ms / if is_disturbed { 10 } else { 2 };
+        let patience = Patience { settle_ms, ..node.engine.patience };
         Cluster {
             node,
             nodes: nodes.collect(),
