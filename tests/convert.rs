@@ -136,3 +136,12 @@ fn each_mistake_is_one_clear_error_with_its_code_and_leaves_nothing_behind() {
     }
     assert_eq!(names_in(directory).len(), 2, "nothing but what was there");
 }
+
+#[test]
+fn micro_operations_are_keywords_in_edn_as_elle_needs_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let event = r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"txn","value":[["append",1,"r"],["r",1,null]]}"#;
+    fs::write(directory.path().join("a.jsonl"), format!("{event}\n")).unwrap();
+    let converted = convert(directory.path(), "a.jsonl - --to edn").expect_code(0);
+    assert!(converted.stdout.contains(r#":value [[:append 1 "r"] [:r 1 nil]]"#), "{converted:?}");
+}

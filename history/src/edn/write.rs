@@ -42,9 +42,11 @@ pub(crate) fn write_event<W: Write + ?Sized>(out: &mut W, event: &Event) -> fmt:
     out.write_str(", :f ")?;
     write_name(out, &event.f)?;
     out.write_str(", :value ")?;
+    let transaction = (&*event.f == "txn").then(|| with_keywords(&event.value)).flatten();
+    let value = transaction.as_ref().unwrap_or(&event.value);
     match &event.key {
-        None => write_value(out, &event.value)?,
-        Some(key) => write_pair(out, key, &event.value)?,
+        None => write_value(out, value)?,
+        Some(key) => write_pair(out, key, value)?,
     }
     write!(out, ", :time {}", event.time_ns)?;
     if let Some(error) = event.error() {
@@ -56,6 +58,17 @@ pub(crate) fn write_event<W: Write + ?Sized>(out: &mut W, event: &Event) -> fmt:
     }
     write_extra(out, event.extra())?;
     out.write_str("}")
+}
+
+/// A transaction whose micro-operations are named by strings, with keywords instead: Elle refuses `["r" 1 nil]`.
+fn with_keywords(transaction: &Value) -> Option<Value> {
+    let Value::Vector(steps) = transaction else { return None };
+    let steps = steps.iter().map(|step| {
+        let Value::Vector(step) = step else { return None };
+        let [Value::String(name), key, value] = &step[..] else { return None };
+        Some(Value::vector(vec![Value::keyword(name.clone()), key.clone(), value.clone()]))
+    });
+    steps.collect::<Option<Vec<Value>>>().map(Value::vector)
 }
 
 /// Whether an extra field can be a field of an operation map.
