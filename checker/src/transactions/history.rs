@@ -30,6 +30,9 @@ const TXN: &str = "txn";
 /// What a transaction must look like.
 const EXPECTED: &str = "micro-operations [[f key value] …]";
 
+/// So many transactions are loaded into the processor's cache at a time.
+const PRELOADED: usize = 64;
+
 /// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -82,6 +85,26 @@ impl<'h> Version<'h> {
     }
 }
 
+/// The longest list that was read from a key.
+#[derive(Clone, Copy)]
+pub(super) struct LongestRead<'h> {
+    pub reader: u32,
+    pub list: &'h [Value],
+    /// Whether some list that was read from the key is not a beginning of this one.
+    pub is_contradicted: bool,
+}
+
+impl<'h> LongestRead<'h> {
+    const NONE: LongestRead<'static> = LongestRead { reader: NONE, list: &[], is_contradicted: false };
+
+    fn compare(&mut self, reader: u32, list: &'h [Value]) {
+        self.is_contradicted |= list.iter().zip(self.list).any(|(one, other)| one != other);
+        if list.len() > self.list.len() {
+            (self.reader, self.list) = (reader, list);
+        }
+    }
+}
+
 /// The transactions of a history.
 pub(super) struct Transactions<'h> {
     pub data: DataModel,
@@ -90,13 +113,15 @@ pub(super) struct Transactions<'h> {
     pub keys: Vec<&'h Value>,
     /// By key, what it held before the first transaction.
     initial_values: Vec<Value>,
+    /// By key, if keys hold lists. Lists are compared while they are in the cache anyway.
+    pub longest_reads: Vec<LongestRead<'h>>,
     pub versions: Vec<Version<'h>>,
     steps: Vec<Step<'h>>,
     /// By transaction, the position of its first step; one more at the end.
     first_steps: Vec<u32>,
     key_numbers: FxHashMap<&'h Value, u32>,
     /// By key. A history works on few keys at a time, so their tables stay in the cache, as one table for all keys would not.
-    version_numbers: Vec<FxHashMap<&'h Value, u32>>,
+    version_numbers: Vec<FxHashMap<Value, u32>>,
 }
 
 impl<'h> Transactions<'h> {
@@ -130,14 +155,16 @@ impl<'h> Transactions<'h> {
             outcomes: Vec::with_capacity(operations.len()),
             keys: Vec::new(),
             initial_values: Vec::new(),
+            longest_reads: Vec::new(),
             versions: Vec::new(),
             steps: Vec::new(),
             first_steps: vec![0],
             key_numbers: FxHashMap::default(),
             version_numbers: Vec::new(),
         };
-        for operation in &operations {
-            transactions.take(operation, &operations, initial)?;
+        for batch in operations.chunks(PRELOADED) {
+            preload(batch);
+            batch.iter().try_for_each(|operation| transactions.take(operation, &operations, initial))?;
         }
         transactions.operations = operations;
         Ok(transactions)
@@ -174,6 +201,9 @@ impl<'h> Transactions<'h> {
                 _ => {}
             }
             let key = self.number_of_key(key, initial);
+            if action == Action::Read && self.data == DataModel::ListAppend {
+                self.longest_reads[key as usize].compare(transaction, elements(value).unwrap_or_default());
+            }
             let version = match action {
                 // Now the value is in the cache, and mostly its writer came before.
                 Action::Read => self.shown(key, value).map_or(INITIAL, |shown| {
@@ -192,6 +222,7 @@ impl<'h> Transactions<'h> {
         let number = *self.key_numbers.entry(key).or_insert(next);
         if number == next {
             self.keys.push(key);
+            self.longest_reads.extend((self.data == DataModel::ListAppend).then_some(LongestRead::NONE));
             self.version_numbers.push(FxHashMap::default());
             self.initial_values.push(initial_value(initial, key));
         }
@@ -217,7 +248,7 @@ impl<'h> Transactions<'h> {
             return Err(twice("the key held before the first transaction".to_owned()));
         }
         let next = self.versions.len() as u32;
-        match self.version_numbers[key as usize].entry(value) {
+        match self.version_numbers[key as usize].entry(value.clone()) {
             Entry::Vacant(entry) => {
                 entry.insert(next);
                 self.versions.push(Version::new(key, value, transaction));
@@ -287,7 +318,7 @@ impl<'h> Transactions<'h> {
     /// The version of `key` with this value, which a committed transaction read: so its writer took effect, unless it failed.
     pub fn observe(&mut self, key: u32, value: &'h Value) -> u32 {
         let next = self.versions.len() as u32;
-        let version = *self.version_numbers[key as usize].entry(value).or_insert(next);
+        let version = *self.version_numbers[key as usize].entry(value.clone()).or_insert(next);
         if version == next {
             self.versions.push(Version::new(key, value, NONE));
         }
@@ -372,11 +403,30 @@ impl<'h> Transactions<'h> {
 
     /// About how many bytes this holds.
     pub fn bytes(&self) -> usize {
-        let of_version = size_of::<Version<'_>>() + 2 * size_of::<(u32, &Value, u32)>();
+        let of_version = size_of::<Version<'_>>() + 2 * size_of::<(Value, u32)>();
         self.steps.len() * size_of::<Step<'_>>()
             + self.versions.len() * of_version
             + self.operations.len() * size_of::<Operation<'_>>()
     }
+}
+
+/// Loads the values of `operations` into the processor's cache, one level of nesting after the other. Loads of one level do not depend on each other,
+/// so they overlap; a walk through one transaction waits for each.
+fn preload(operations: &[Operation<'_>]) {
+    let results = operations.iter().map(|operation| match operation.completion() {
+        Completion::Ok { value, .. } => value,
+        _ => operation.value(),
+    });
+    let results: Vec<&Value> = results.collect();
+    let mut level: Vec<&[Value]> = results.into_iter().filter_map(Value::as_sequence).collect();
+    // Transactions have steps, and steps have lists.
+    for _ in 0..2 {
+        let values: Vec<&Value> = level.iter().flat_map(|values| values.iter()).collect();
+        let nested: Vec<&Value> =
+            values.into_iter().filter(|value| matches!(value, Value::Vector(_))).collect();
+        level = nested.into_iter().filter_map(Value::as_sequence).collect();
+    }
+    std::hint::black_box(level.iter().filter(|list| list.last().is_some_and(Value::is_nil)).count());
 }
 
 /// By operation, the number of its process; and the number of processes.

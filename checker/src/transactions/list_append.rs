@@ -21,7 +21,7 @@ use super::anomalies::Anomaly;
 use super::explain::{VersionOrder, brief};
 use super::findings::Findings;
 use super::graph::{Dependency, Edges};
-use super::history::{Action, INITIAL, NONE, Outcome, Step, Transactions, Version, elements};
+use super::history::{Action, INITIAL, LongestRead, NONE, Outcome, Step, Transactions, Version, elements};
 
 /// In place of the place of a version: only lists that contradict the longest one show it.
 const UNCLEAR: u32 = u32::MAX - 1;
@@ -36,17 +36,14 @@ pub(super) struct Lists {
     behind: Vec<u32>,
 }
 
-/// The longest list that was read from a key.
+/// The longest list that was read from a key, and what is known of its elements.
 #[derive(Clone, Copy)]
 struct Longest<'h> {
-    reader: u32,
-    list: &'h [Value],
+    read: LongestRead<'h>,
     /// The number of elements that were there before the first transaction.
     initial: usize,
     /// The position and the version of the first element that a failed transaction appended.
     aborted: Option<(usize, u32)>,
-    /// Whether some list that was read from the key is not a beginning of this one.
-    is_contradicted: bool,
 }
 
 impl Lists {
@@ -56,7 +53,8 @@ impl Lists {
         is_initial_known: bool,
         findings: &mut Findings,
     ) -> Lists {
-        let mut longest = longest(transactions);
+        let reads = transactions.longest_reads.iter();
+        let mut longest: Vec<_> = reads.map(|&read| Longest { read, initial: 0, aborted: None }).collect();
         let versions = versions_of(&mut longest, transactions, is_initial_known, findings);
         let unclear = check_reads(&longest, transactions, findings);
         let mut lists = Lists { order: Vec::new(), starts: vec![0], behind: Vec::new() };
@@ -163,23 +161,6 @@ impl VersionOrder for Lists {
     }
 }
 
-/// By key, the longest list that was read.
-fn longest<'h>(transactions: &Transactions<'h>) -> Vec<Longest<'h>> {
-    let none = Longest { reader: NONE, list: &[], initial: 0, aborted: None, is_contradicted: false };
-    let mut longest = vec![none; transactions.keys.len()];
-    for transaction in transactions.with_effect() {
-        for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
-            let longest = &mut longest[step.key as usize];
-            let list = elements(step.value).unwrap_or_default();
-            longest.is_contradicted |= list.iter().zip(longest.list).any(|(one, other)| one != other);
-            if list.len() > longest.list.len() {
-                (longest.reader, longest.list) = (transaction, list);
-            }
-        }
-    }
-    longest
-}
-
 /// By key, the versions that the longest list shows, each once.
 fn versions_of<'h>(
     longest: &mut [Longest<'h>],
@@ -191,7 +172,7 @@ fn versions_of<'h>(
     // By version, whether the list of its key has it already.
     let mut is_shown = vec![false; transactions.versions.len()];
     for (key, longest) in (0..).zip(longest) {
-        let Longest { reader, list, .. } = *longest;
+        let LongestRead { reader, list, .. } = longest.read;
         let mut versions: Vec<u32> = Vec::with_capacity(list.len());
         let mut is_behind_appends = is_initial_known;
         for (position, element) in list.iter().enumerate() {
@@ -236,21 +217,21 @@ fn check_reads<'h>(
         for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
             let longest = &longest[step.key as usize];
             // Most keys: their lists need not be loaded from memory again.
-            if !longest.is_contradicted && longest.initial == 0 && longest.aborted.is_none() {
+            if !longest.read.is_contradicted && longest.initial == 0 && longest.aborted.is_none() {
                 continue;
             }
             let (list, initial) =
-                (elements(step.value).unwrap_or_default(), &longest.list[..longest.initial]);
+                (elements(step.value).unwrap_or_default(), &longest.read.list[..longest.initial]);
             if !list.starts_with(initial) {
                 findings.add(transactions, Anomaly::GarbageRead, || {
                     let (key, list) = (transactions.keys[step.key as usize], in_words(list));
-                    let (other, initial) = (longest.reader, in_words(initial));
-                    let longest = in_words(longest.list);
+                    let (other, initial) = (longest.read.reader, in_words(initial));
+                    let longest = in_words(longest.read.list);
                     let what = format!("T1 read {list} from key {key}, but T2 read {longest}");
                     (vec![transaction, other], format!("{what}, and no transaction appended {initial}"))
                 });
             }
-            if !longest.list.starts_with(list) {
+            if !longest.read.list.starts_with(list) {
                 contradicting.push((transaction, step.key, list));
             } else if let Some((_, version)) = longest.aborted.filter(|(position, _)| *position < list.len())
             {
@@ -260,7 +241,8 @@ fn check_reads<'h>(
     }
     let mut unclear = Vec::new();
     for (reader, key, list) in contradicting {
-        let Longest { reader: other, list: longest, initial, .. } = longest[key as usize];
+        let Longest { read: LongestRead { reader: other, list: longest, .. }, initial, .. } =
+            longest[key as usize];
         findings.add(transactions, Anomaly::IncompatibleOrder, || {
             let (key, list, longest) = (transactions.keys[key as usize], in_words(list), in_words(longest));
             (vec![reader, other], format!("T1 read {list} from key {key}, but T2 read {longest}"))

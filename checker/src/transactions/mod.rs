@@ -102,13 +102,14 @@ impl DataModel {
     }
 
     /// The first one of `among` that all operations of a history mean, if they are transactions that write each value once. Without a write, what they
-    /// read decides.
+    /// read decides. Only the first 100,000 of each independent key are looked at.
     #[must_use]
     pub fn meant_by(history: &History, among: &[DataModel]) -> Option<DataModel> {
         let groups = history.by_key();
         let is_meant = |data: &DataModel| {
             let mut read = groups.iter().map(|(_, operations)| {
-                Transactions::read_steps(*data, operations.clone(), &Initial::NotSaid)
+                let first = operations.iter().take(100_000).cloned().collect();
+                Transactions::read_steps(*data, first, &Initial::NotSaid)
             });
             read.all(|transactions| transactions.is_ok())
         };

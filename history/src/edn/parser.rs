@@ -1,6 +1,7 @@
 //! A reader of EDN values from text.
 
 use memchr::{memchr, memchr2};
+use rustc_hash::FxHashMap;
 
 use super::{atom, tag};
 use crate::json::too_deep;
@@ -8,6 +9,9 @@ use crate::remark::{Remark, unexpected, visible};
 use crate::{Items, MAX_DEPTH, Text, Value};
 
 type Parsed<T> = Result<T, Remark>;
+
+/// So many micro-operations are remembered: those of some hundred transactions, which fit the processor's cache.
+const MOST_RECENT_STEPS: usize = 1 << 11;
 
 /// Reads one value after the other.
 pub(crate) struct Parser<'a> {
@@ -17,11 +21,19 @@ pub(crate) struct Parser<'a> {
     reached_bottom: bool,
     /// The elements of the sequences that are being read, those of an inner one behind those of the outer ones.
     elements: Vec<Value>,
+    /// Micro-operations such as `[:append 3 7]`, by their texts. Half of those in a history repeat a recent one, and share its memory.
+    recent_steps: FxHashMap<&'a str, Items<Value>>,
 }
 
 impl<'a> Parser<'a> {
     pub(crate) fn new(text: &'a str, offset: usize) -> Parser<'a> {
-        Parser { text, offset, reached_bottom: false, elements: Vec::new() }
+        Parser {
+            text,
+            offset,
+            reached_bottom: false,
+            elements: Vec::new(),
+            recent_steps: FxHashMap::default(),
+        }
     }
 
     /// Bytes from the start of the text to what comes next.
@@ -37,7 +49,7 @@ impl<'a> Parser<'a> {
     /// The next value, nested at most `depth` deep.
     pub(crate) fn value(&mut self, depth: usize) -> Parsed<Value> {
         match self.peek(depth)? {
-            b'[' => self.sequence(b']', depth).map(Value::Vector),
+            b'[' => self.vector(depth).map(Value::Vector),
             b'(' => self.sequence(b')', depth).map(Value::List),
             b'{' => self.map(depth, None),
             b'"' => self.string().map(Value::String),
@@ -194,6 +206,29 @@ impl<'a> Parser<'a> {
             self.offset = start;
             self.error(format!("{expected}, found `{}`", visible(word)))
         })
+    }
+
+    fn vector(&mut self, depth: usize) -> Parsed<Items<Value>> {
+        let Some(text) = self.plain_step() else { return self.sequence(b']', depth) };
+        if let Some(step) = self.recent_steps.get(text).cloned() {
+            self.inside(depth)?;
+            self.offset += text.len();
+            return Ok(step);
+        }
+        let step = self.sequence(b']', depth)?;
+        if self.recent_steps.len() == MOST_RECENT_STEPS {
+            self.recent_steps.clear();
+        }
+        self.recent_steps.insert(text, step.clone());
+        Ok(step)
+    }
+
+    /// The text of the vector that stands here, if it begins with a keyword and has only names and natural numbers.
+    fn plain_step(&self) -> Option<&'a str> {
+        let rest = &self.text[self.offset..];
+        let inside = rest.as_bytes().strip_prefix(b"[:")?;
+        let length = inside.iter().position(|byte| !byte.is_ascii_alphanumeric() && !b" :".contains(byte))?;
+        (inside[length] == b']').then(|| &rest[..length + "[:]".len()])
     }
 
     fn sequence(&mut self, close: u8, depth: usize) -> Parsed<Items<Value>> {

@@ -1,6 +1,6 @@
 //! The notation: what is read as what, and where mistakes are reported.
 
-use labrys_history::{Value, read_value};
+use labrys_history::{MAX_DEPTH, Value, read_value};
 
 fn vector(elements: impl IntoIterator<Item = Value>) -> Value {
     Value::Vector(elements.into_iter().collect())
@@ -133,4 +133,20 @@ fn values_that_edn_does_not_have_are_written_with_our_tags() {
         assert_eq!(value.to_string(), text);
         assert_eq!(read_value(text), Ok(value));
     }
+}
+
+#[test]
+fn micro_operations_that_repeat_are_read_as_the_first_time() {
+    let step = |key: i64, last: Value| vector([Value::keyword("r"), Value::Int(key), last]);
+    // More different ones than the reader remembers, each several times, and some that only begin alike.
+    let keys = || (0..10_000).map(|number| number / 2 % 3_000);
+    let text: String = keys().map(|key| format!("[:r {key} nil][:r {key} [1]] [:r {key} \"]\"]")).collect();
+    let lasts = || [Value::Nil, vector([Value::Int(1)]), Value::string("]")];
+    let expected = vector(keys().flat_map(|key| lasts().map(|last| step(key, last))));
+    assert_eq!(read_value(&format!("[{text}]")).unwrap(), expected);
+
+    let below =
+        |depth: usize| read_value(&format!("[[:r 1] {}[:r 1]{}]", "[".repeat(depth), "]".repeat(depth)));
+    assert!(below(MAX_DEPTH - 2).is_ok());
+    assert!(below(MAX_DEPTH - 1).is_err(), "a known one counts as a level, too");
 }
