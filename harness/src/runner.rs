@@ -273,10 +273,10 @@ impl Stage {
     }
 
     /// Undoes whatever is applied. What failed in its time, and now succeeds, is a warning. What cannot be undone shows in the recovery as well.
-    fn heal(&self, warnings: &mut Vec<String>) -> Result<Readiness> {
+    fn heal(&self, config: &TestConfig, warnings: &mut Vec<String>) -> Result<Readiness> {
         let Some(faults) = &self.faults else { return Ok(Ok(())) };
         warnings.extend(faults.mishaps());
-        tokio::task::block_in_place(|| faults.heal(&*self.recorder))
+        tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
     }
 
     /// Undoes the faults, waits for the system, and checks its liveness. The history says what came of that. The result is whether the system has
@@ -289,7 +289,7 @@ impl Stage {
         enter: &(dyn Fn(Phase) + Sync),
         warnings: &mut Vec<String>,
     ) -> Result<(bool, Option<anyhow::Error>)> {
-        let (members, mut unhealed) = match self.heal(warnings) {
+        let (members, mut unhealed) = match self.heal(config, warnings) {
             Ok(members) => (members, None),
             Err(error) => (Ok(()), Some(error)),
         };
@@ -303,7 +303,7 @@ impl Stage {
         {
             enter(Phase::CheckingLiveness);
             let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
-            unhealed = self.heal(&mut Vec::new()).err();
+            unhealed = self.heal(config, &mut Vec::new()).err();
             health = recovered(cluster, config.recovery_timeout).await?;
             match seen {
                 // If a node has ended in the meantime, the others may have had no majority.

@@ -4,7 +4,7 @@
 //! little. Which nodes a fault hits is decided only when it begins. So the plan assumes the worst: a target is as many nodes as it can be,
 //! and faults at the same time hit different ones, unless they begin together at the leader or at the same numbers.
 //!
-//! Pure. O(a log a) for each fault, where a faults are active at the same time.
+//! Pure. O(a²) for each fault, where a faults are active at the same time.
 
 use crate::faults::{ClockChange, DiskFault, Fault, LinkFault, PartitionShape};
 use crate::planner::{MINIMUM_INTERVAL_MS, PlanConfig, Scheduled};
@@ -23,15 +23,22 @@ pub(crate) struct Outages<'a> {
     total_ms: u64,
     /// When the last one ends.
     until_ms: u64,
-    /// Ends of the faults that last, each with the number of nodes that it takes.
-    active: Vec<(u64, usize)>,
-    /// When the last fault began that takes the leader or numbered nodes, and which.
-    last_lost: Option<(u64, Target)>,
+    /// The faults that last.
+    active: Vec<Loss>,
+}
+
+/// Nodes that a fault takes.
+#[derive(Clone)]
+struct Loss {
+    ends_ms: u64,
+    nodes: usize,
+    /// When it began, and its target, if other faults with the same ones take the same nodes.
+    of: Option<(u64, Target)>,
 }
 
 impl Outages<'_> {
     pub(crate) fn new(config: &PlanConfig) -> Outages<'_> {
-        Outages { config, total_ms: 0, until_ms: 0, active: Vec::new(), last_lost: None }
+        Outages { config, total_ms: 0, until_ms: 0, active: Vec::new() }
     }
 
     /// The fault, shorter if it has to be; `None` if the budget does not allow it at all.
@@ -51,13 +58,12 @@ impl Outages<'_> {
     /// Adds a fault, unless the outages up to the end of its own would exceed the budget.
     fn add(&mut self, fault: &Scheduled) -> bool {
         let at_ms = fault.at_ms;
-        self.active.retain(|(ends_ms, _)| *ends_ms > at_ms);
-        let certain =
-            fault.fault.target().filter(|target| matches!(target, Target::Leader | Target::Numbers(_)));
-        let lost = certain.map(|target| (at_ms, target.clone()));
-        let is_counted = lost.is_some() && lost == self.last_lost;
-        let nodes = if is_counted { 0 } else { nodes_lost(&fault.fault, self.config) };
-        self.active.push((at_ms.saturating_add(fault.duration_ms), nodes));
+        self.active.retain(|loss| loss.ends_ms > at_ms);
+        let nodes = nodes_lost(&fault.fault, self.config);
+        let is_certain =
+            |target: &&Target| nodes > 0 && matches!(target, Target::Leader | Target::Numbers(_));
+        let of = fault.fault.target().filter(is_certain).map(|target| (at_ms, target.clone()));
+        self.active.push(Loss { ends_ms: at_ms.saturating_add(fault.duration_ms), nodes, of });
         let without_leader_ms = leaderless_ms(&fault.fault, fault.duration_ms, self.config.failover_ms);
         let ends_ms = match self.majority_is_back_ms(at_ms) {
             back_ms if back_ms > at_ms => back_ms.saturating_add(self.config.failover_ms),
@@ -70,9 +76,6 @@ impl Outages<'_> {
             self.active.pop();
             return false;
         }
-        if lost.is_some() && nodes > 0 {
-            self.last_lost = lost;
-        }
         self.total_ms = total_ms;
         self.until_ms = self.until_ms.max(ends_ms);
         true
@@ -80,8 +83,14 @@ impl Outages<'_> {
 
     /// When so many of the active faults have ended that a majority takes part; `at_ms` if it does now.
     fn majority_is_back_ms(&self, at_ms: u64) -> u64 {
-        let mut ends = self.active.clone();
-        ends.sort_unstable();
+        let mut losses = self.active.clone();
+        losses.sort_by_key(|loss| (loss.ends_ms, loss.nodes));
+        // Of faults that take the same nodes, the longest one counts.
+        let counts = |(position, loss): &(usize, &Loss)| {
+            loss.of.is_none() || losses[position + 1..].iter().all(|later| later.of != loss.of)
+        };
+        let counted = losses.iter().enumerate().filter(counts);
+        let ends: Vec<(u64, usize)> = counted.map(|(_, loss)| (loss.ends_ms, loss.nodes)).collect();
         let mut lost: usize = ends.iter().map(|(_, nodes)| nodes).sum();
         let mut back_ms = at_ms;
         for (ends_ms, nodes) in ends {
@@ -269,6 +278,20 @@ mod tests {
         };
         assert_eq!(durations_ms(1), [Some(4_000), Some(4_000)]);
         assert_eq!(durations_ms(2), [Some(4_000), Some(1_000)], "two of three nodes are an outage");
+    }
+
+    #[test]
+    fn nodes_of_two_faults_are_lost_until_the_longer_one_ends() {
+        let config = config("none", 3);
+        let mut outages = Outages::new(&config);
+        let durations_ms =
+            [(4_000, 1_000, 1), (4_000, 6_000, 1), (6_000, 4_000, 2)].map(|(at_ms, duration_ms, node)| {
+                let fault = Fault::Pause { target: Target::Numbers(vec![node]) };
+                outages
+                    .fit(Scheduled { id: 0, at_ms, duration_ms, fault, trigger: None })
+                    .map(|fault| fault.duration_ms)
+            });
+        assert_eq!(durations_ms, [Some(1_000), Some(6_000), Some(2_000)]);
     }
 
     #[test]

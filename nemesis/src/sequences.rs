@@ -164,7 +164,8 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
     let (shape, target, change) = match rng.random_range(0..3) {
         0 => (PartitionShape::InboundData(Target::Leader), Target::One, Transfer),
         1 => (PartitionShape::Apart(few.clone()), few, Remove),
-        // A leader in a minority is asked to remove so many of the others that it would have a majority.
+        // A leader in a minority is asked to remove as many of the others: of 5 or 7 nodes, its side would then be a majority. If the first
+        // node leads already, the transfer makes another one lead, and this is a plain removal.
         _ => {
             from_ms = window.duration_ms / 8;
             parts.push(part(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
 use labrys_nemesis::{
@@ -232,43 +232,53 @@ impl FaultDriver {
 
     /// Undoes whatever is still applied, because the run was stopped or an undo failed; in the history and in `schedule.jsonl`
     /// as if it had been its time. What cannot be undone is written down too. The result is why the cluster does not take its members back, if it
-    /// does not: that is up to the system.
+    /// does not `within` this time: that is up to the system.
     ///
     /// # Errors
     /// Any other fault cannot be undone.
-    pub fn heal(&self, history: &dyn EventSink) -> Result<Readiness> {
+    pub fn heal(&self, history: &dyn EventSink, within: Duration) -> Result<Readiness> {
         let mut state = lock(&self.state);
         let still_applied = self.planned.values().filter_map(|planned| {
             let resolved = state.injected.get(&planned.id)?.resolved.clone();
             Some((planned.id, operation(Action::Undo, planned), resolved))
         });
-        let still_applied: Vec<(u64, Op, Fault<Nodes>)> = still_applied.collect();
+        let mut still_applied: Vec<(u64, Op, Fault<Nodes>)> = still_applied.collect();
         for (_, op, _) in &still_applied {
             history.record(nemesis_event(op, op.value.clone(), None))?;
         }
-        let answer = state.ask(Request::UndoAll);
-        for (id, op, resolved) in &still_applied {
-            let (id, end) = (*id, end_of(*id, &answer));
-            let value = describe(id, Action::Undo, resolved, end.as_ref().ok().copied().flatten());
-            let error = end.as_ref().err().map(|error| Value::from(error.clone()));
-            self.ended(&mut state, id, end)?;
-            history.record(nemesis_event(op, value, error))?;
+        let began = Instant::now();
+        loop {
+            let answer = state.ask(Request::UndoAll);
+            let missing = self.missing_members(&answer);
+            let is_last = missing.is_none() || began.elapsed() >= within;
+            let has_ended = |(id, ..): &mut (u64, Op, Fault<Nodes>)| is_last || end_of(*id, &answer).is_ok();
+            for (id, op, resolved) in still_applied.extract_if(.., has_ended) {
+                let end = end_of(id, &answer);
+                let value = describe(id, Action::Undo, &resolved, end.as_ref().ok().copied().flatten());
+                let error = end.as_ref().err().map(|error| Value::from(error.clone()));
+                self.ended(&mut state, id, end)?;
+                history.record(nemesis_event(&op, value, error))?;
+            }
+            match (answer, missing) {
+                (Ok(_), _) => return Ok(Ok(())),
+                (Err(error), None) => bail!("the nemesis could not undo everything: {error}"),
+                (_, Some(why)) if is_last => return Ok(Err(why)),
+                _ => {}
+            }
         }
+    }
+
+    /// That members are not back, and why, if that is all that could not be undone.
+    fn missing_members(&self, answer: &Result<Vec<FaultReport>, ClientError>) -> Option<String> {
+        let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = answer else { return None };
         let is_of_members = |id: &u64| {
             self.planned.get(id).is_some_and(|planned| planned.fault.family() == Family::Membership)
         };
-        match answer {
-            Ok(_) => Ok(Ok(())),
-            Err(ClientError::Refused(Failure { faults, left_behind, .. }))
-                if !left_behind.is_empty() && left_behind.iter().all(is_of_members) =>
-            {
-                let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
-                let why = left.flat_map(|report| &report.failures).next_back();
-                let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
-                Ok(Err(format!("the cluster did not take its members back{why}")))
-            }
-            Err(error) => Err(anyhow!("the nemesis could not undo everything: {error}")),
-        }
+        let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
+        let why = left.flat_map(|report| &report.failures).next_back();
+        let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
+        (!left_behind.is_empty() && left_behind.iter().all(is_of_members))
+            .then(|| format!("the cluster did not take its members back{why}"))
     }
 
     /// What could not be undone at its time, in words: why it could not when that was tried first.
@@ -438,7 +448,7 @@ mod tests {
                 assert!(bench.perform(Action::Undo).is_some());
             }
             assert_eq!(bench.driver.active(), ["pause n1"]);
-            assert_eq!(bench.driver.heal(&bench.sink).expect("healed"), Ok(()));
+            assert_eq!(bench.driver.heal(&bench.sink, Duration::ZERO).expect("healed"), Ok(()));
             assert_eq!(bench.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
             let [fault] = &bench.schedule()[..] else { panic!("{:?}", bench.schedule()) };
             assert!(fault.took_effect && fault.undone_at_ms.is_some());
@@ -465,7 +475,7 @@ mod tests {
     fn a_fault_that_cannot_be_undone_is_an_error_and_recorded() {
         let bench = Bench::new(vec![Ok(vec![report()]), refused()]);
         bench.perform(Action::Apply);
-        let error = bench.driver.heal(&bench.sink).expect_err("left behind");
+        let error = bench.driver.heal(&bench.sink, Duration::ZERO).expect_err("left behind");
         assert!(error.to_string().contains("n1 is stubborn"), "{error}");
         assert_eq!(bench.steps(), [step("invoke", false, None), step("complete", true, None)]);
         let [fault] = &bench.schedule()[..] else { panic!("{:?}", bench.schedule()) };
@@ -475,12 +485,17 @@ mod tests {
     #[test]
     fn members_that_do_not_come_back_are_a_failure_of_the_system_and_not_of_the_nemesis() {
         let removal = Fault::Membership { target: Target::One, change: MembershipChange::Remove };
-        let bench = Bench::with(removal, vec![Ok(vec![report()]), refused(), refused()]);
+        let bench = Bench::with(removal.clone(), vec![Ok(vec![report()]), refused(), refused()]);
         bench.perform(Action::Apply);
         assert!(bench.perform(Action::Undo).is_some());
         assert_eq!(bench.driver.mishaps(), Vec::<String>::new());
-        let healed = bench.driver.heal(&bench.sink).expect("no error");
+        let healed = bench.driver.heal(&bench.sink, Duration::ZERO).expect("no error");
         assert_eq!(healed, Err("the cluster did not take its members back".to_owned()));
+
+        let bench = Bench::with(removal, vec![Ok(vec![report()]), refused(), Ok(vec![report()])]);
+        bench.perform(Action::Apply);
+        assert_eq!(bench.driver.heal(&bench.sink, Duration::MAX).expect("no error"), Ok(()));
+        assert_eq!(bench.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
     }
 
     #[test]
@@ -500,7 +515,7 @@ mod tests {
         assert!(bench.perform(Action::Apply).is_some());
         let failure = bench.driver.failure().expect("a failure").to_string();
         assert!(failure.contains("it has done nothing for "), "{failure}");
-        let error = bench.driver.heal(&bench.sink).expect_err("it is gone").to_string();
+        let error = bench.driver.heal(&bench.sink, Duration::ZERO).expect_err("it is gone").to_string();
         assert!(error.contains("has ended"), "{error}");
         bench.driver.finish().expect("there is nothing left to end");
     }

@@ -200,9 +200,17 @@ fn a_failed_undo_is_repeated_after_longer_and_longer_pauses_while_others_go_on()
     let usual = ["100 apply 1", "200 undo 1", "2150 apply 2", "2250 undo 2"];
     assert_eq!(run(20_000, &|_, _| false), usual);
     let stubborn_until = |until_ms| move |now_ms, id| id == 1 && now_ms < until_ms;
-    let retried = ["100 apply 1", "200 undo 1", "2150 apply 2", "2200 undo 1", "2250 undo 2", "6200 undo 1"];
-    assert_eq!(run(20_000, &stubborn_until(5_000)), retried);
-    assert_eq!(run(6_200, &stubborn_until(20_000)), retried[..5], "what is left is undone at the end");
+    let retried = [
+        "100 apply 1",
+        "200 undo 1",
+        "700 undo 1",
+        "1700 undo 1",
+        "2150 apply 2",
+        "2250 undo 2",
+        "3700 undo 1",
+    ];
+    assert_eq!(run(20_000, &stubborn_until(3_000)), retried);
+    assert_eq!(run(3_700, &stubborn_until(20_000)), retried[..6], "what is left is undone at the end");
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::faults::resource::is_suspended;
 use crate::faults::restart::empty;
 use crate::host::DaemonSpec;
 use crate::journal::Entry;
-use crate::poll::Patience;
+use crate::poll::{Patience, machine_us};
 use crate::protocol::ActiveFault;
 
 pub(super) struct Cluster<'a> {
@@ -75,6 +75,23 @@ impl<'a> Cluster<'a> {
     /// # Errors
     /// What was missing when patience ended.
     pub fn settle(&self, wanted: &BTreeMap<String, Standing>, mut manner: Manner) -> Done {
+        // Little patience is renewed for as long as steps succeed.
+        let ends_us = machine_us() + self.node.engine.patience.settle_ms / 2 * 1_000;
+        loop {
+            let mut has_progressed = false;
+            let settled = self.take_steps(wanted, &mut manner, &mut has_progressed);
+            if settled.is_ok() || !has_progressed || machine_us() >= ends_us {
+                return settled;
+            }
+        }
+    }
+
+    fn take_steps(
+        &self,
+        wanted: &BTreeMap<String, Standing>,
+        manner: &mut Manner,
+        has_progressed: &mut bool,
+    ) -> Done {
         let mut missing = String::new();
         let settled = self.patience.wait_for(|| {
             let leaders = self.leaders();
@@ -87,12 +104,13 @@ impl<'a> Cluster<'a> {
             missing = format!("{step:?}");
             let taken = match &step {
                 Step::Settled => return Ok(Some(())),
-                _ if manner == Manner::Look => Ok(()),
-                Step::Change(change) if manner == Manner::AtOnce => {
-                    manner = Manner::Plain;
+                Step::Wait(_) => Ok(()),
+                _ if *manner == Manner::Look => Ok(()),
+                Step::Change(change) if *manner == Manner::AtOnce => {
+                    *manner = Manner::Plain;
                     self.ask_all_at_once(&leaders, change)
                 }
-                step => self.take(leader, step, manner == Manner::Joint),
+                step => self.take(leader, step, *manner == Manner::Joint).map(|()| *has_progressed = true),
             };
             if let Err(problem) = taken {
                 missing = problem.to_string();
@@ -134,12 +152,11 @@ impl<'a> Cluster<'a> {
         let line = self.commands(&from)?.transfer.filled(&[("id", &next.id.to_string())]);
         let transferred = run_on(self.node.engine, &from, &line);
         // Whatever the command said: who leads now and did not? The old leader may not have heard of it yet, nor one before him.
-        let mut seen_leader = || {
+        let seen_leader = || {
             let leaders = self.leaders().into_iter().map(|(leader, _)| leader).collect();
             Ok::<_, Problem>(steps::new_among(&mut leading, leaders))
         };
-        let to = if transferred.is_ok() { self.patience.wait_for(seen_leader)? } else { seen_leader()? };
-        match (to, transferred) {
+        match (self.patience.wait_for(seen_leader)?, transferred) {
             (Some(to), _) => Ok(Effect::LeadershipMoved { from, to }),
             (None, Err(problem)) => pending(&problem.to_string()),
             (None, Ok(_)) => pending("no other node leads"),
