@@ -429,6 +429,9 @@ fn conventions() -> Vec<Case> {
     let nothing = r#"{"index":4,"time_ns":5,"process":0,"kind":"invoke","f":"read","value":null}
 {"index":5,"time_ns":6,"process":0,"kind":"ok","f":"read","value":null}
 "#;
+    let read_skew = edn(
+        "0 txn [[:append :x 1]]; 1 txn [[:append :x 2] [:append :y 1]]; 0 txn [[:r :x nil] [:r :y nil]] → [[:r :x [1 2]] [:r :y [1 2]]]",
+    ) + &edn("2 txn [[:r :x nil] [:append :y 2]] → [[:r :x [1]] [:append :y 2]]");
     let pairs = edn("0 write [1 3]; 0 write [2 4]; 0 read [1 nil] → [1 3]");
     vec![
         ("own.jsonl", OWN.to_owned(), CAS, 0, "valid"),
@@ -436,6 +439,8 @@ fn conventions() -> Vec<Case> {
         ("not-recovered.jsonl", format!("{OWN}{lost}"), CAS, 2, "n3 never came back"),
         ("own-nothing.jsonl", format!("{OWN}{nothing}"), CAS, 1, "INVALID"),
         ("nothing.edn", edn("0 write 3; 0 read nil"), CAS, 0, "reads of nil"),
+        ("skew.edn", read_skew, "--consistency parallel-snapshot-isolation", 1, "G-single"),
+        ("comments.edn", edn("0 write 1; 0 write 2; 1 read nil → #{2}"), "", 1, "model causal-reverse"),
         ("pairs.edn", pairs.clone(), "--model cas-register", 0, "valid"),
         ("independent.edn", pairs, "--model cas-register --independent", 0, "valid"),
         ("mutex.jsonl", OWN.to_owned(), "--model mutex --initial 7", 254, "free or held"),
@@ -574,4 +579,19 @@ fn a_linearization_is_shown_and_complete_in_the_json() {
     let finished = run(directory.path(), "check history.jsonl --linearization --json").expect_code(0);
     let rows = finished.expect_words(&["a linearization with 2 operations:\n    #0 write 3\n"]).json();
     assert_eq!(rows[0]["verdict"]["checks"][0]["partitions"][0]["linearization"], serde_json::json!([0, 2]));
+}
+
+#[test]
+fn late_transactions_count_for_the_model_if_they_do_not_fit_that_of_the_first_ones() {
+    let directory = tempfile::tempdir().unwrap();
+    let transaction = |steps: &str| {
+        ["invoke", "ok"]
+            .map(|kind| format!("{{:process 0 :type :{kind} :f :txn :value [{steps}]}}\n"))
+            .concat()
+    };
+    let history =
+        transaction("[:r 0 nil]").repeat(10_001) + &transaction("[:w 0 1]") + &transaction("[:r 0 1]");
+    fs::write(directory.path().join("a.edn"), history).unwrap();
+    let checked = run(directory.path(), "check a.edn --consistency serializable").expect_code(0);
+    checked.expect_words(&["checked with the model rw-register"]);
 }

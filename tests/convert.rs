@@ -140,8 +140,10 @@ fn each_mistake_is_one_clear_error_with_its_code_and_leaves_nothing_behind() {
 #[test]
 fn micro_operations_are_keywords_in_edn_as_elle_needs_them() {
     let directory = tempfile::tempdir().unwrap();
-    let event = r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"txn","value":[["append",1,"r"],["r",1,null]]}"#;
+    let event =
+        r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"txn","value":[["append",1,"r"],["r",1]]}"#;
     fs::write(directory.path().join("a.jsonl"), format!("{event}\n")).unwrap();
     let converted = convert(directory.path(), "a.jsonl - --to edn").expect_code(0);
-    assert!(converted.stdout.contains(r#":value [[:append 1 "r"] [:r 1 nil]]"#), "{converted:?}");
+    assert!(converted.stdout.contains(r#":value [[:append 1 "r"] [:r 1]]"#), "{converted:?}");
+    converted.expect_words(&["note: the names of micro-operations became keywords"]);
 }

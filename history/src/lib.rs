@@ -43,6 +43,7 @@ mod write;
 /// A string that never changes, one word long: a [`Value`] is two. To clone it, whatever its length, is to count one more who holds it.
 pub use arcstr::ArcStr as Text;
 pub use clock::{Clock, ManualClock, MonotonicClock};
+pub use edn::with_keywords;
 pub use event::{Details, Draft, Event, EventKind, Process};
 pub use formats::Format;
 pub use history::{Completion, History, Operation};

@@ -403,7 +403,11 @@ fn first_batch(events: &[Event]) -> Option<(usize, bool)> {
     }
     let (is_long, are_many) = (count >= LONG * batches, steps >= MANY_STEPS);
     let is_certain = is_long && (are_many || is_between_blocks);
-    first.filter(|_| is_certain || is_long && is_far || are_many && cut == 0).map(|first| (first, is_certain))
+    // Where lines are written as things happen, another client's event follows about every second invocation, or more.
+    let are_whole = LONG * cut < batches;
+    first
+        .filter(|_| is_certain || is_long && is_far || are_many && are_whole)
+        .map(|first| (first, is_certain))
 }
 
 /// What is to be known of a file in which each client's events stand in one block.

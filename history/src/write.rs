@@ -46,6 +46,9 @@ pub fn write_history(
             if keyed > 0 {
                 notes.push(format!("{keyed} events have a key, which EDN has in the value: [key value]"));
             }
+            if history.events().iter().any(|event| edn::with_keywords(event).is_some()) {
+                notes.push("the names of micro-operations became keywords, as Elle needs them".to_owned());
+            }
         }
         Format::Porcupine => {
             let left_out = porcupine::write(out, history)?;

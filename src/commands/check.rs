@@ -305,6 +305,9 @@ fn check_into(
     shown.map_err(Failure::environment)
 }
 
+/// So many transactions show which model a history means, unless later ones do not fit it. To look at all takes a third of the time of their check.
+const TRANSACTIONS_FOR_MODEL: usize = 10_000;
+
 /// Reads and checks a file.
 fn answer(
     file: &Path,
@@ -316,8 +319,15 @@ fn answer(
     let initial = arguments.initial.as_deref().zip(initial);
     let initial = initial.or(in_file.as_ref().map(|(text, value)| (text.as_str(), value)));
     let (model, asked) = (arguments.model.as_deref(), arguments.asked);
-    let answer = Question::of(&report.history, report.is_foreign, model, initial, asked)
-        .and_then(|question| Ok((check_readings(&mut report, &question, arguments)?, question)));
+    let is_long = report.history.events().len() > TRANSACTIONS_FOR_MODEL;
+    let mut answer_by = |looked_at: usize| {
+        let question = Question::of(&report.history, report.is_foreign, model, initial, asked, looked_at)?;
+        anyhow::Ok((check_readings(&mut report, &question, arguments)?, question))
+    };
+    let answer = match answer_by(TRANSACTIONS_FOR_MODEL) {
+        Err(_) if is_long => answer_by(usize::MAX),
+        answer => answer,
+    };
     let (verdict, question) = answer.with_context(|| file.display().to_string())?;
     Ok((report, verdict, question))
 }

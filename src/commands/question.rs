@@ -81,7 +81,7 @@ pub struct Question {
 
 impl Question {
     /// What `history` is asked. Without a model it is the one that its operations mean; without an initial value there was nothing before, or,
-    /// in a history of another program's, what the first observation says.
+    /// in a history of another program's, what the first observation says. Of transactions, only the first `looked_at` count for the model.
     ///
     /// # Errors
     /// If no model fits, or several do, or the initial value is none of the model's, or a level is asked of operations that have none.
@@ -91,6 +91,7 @@ impl Question {
         model: Option<&str>,
         initial: Option<(&str, &Value)>,
         asked: Asked,
+        looked_at: usize,
     ) -> anyhow::Result<Question> {
         let operations = history.operations();
         let are_transactions =
@@ -98,7 +99,8 @@ impl Question {
         // Of single operations, strict serializability is linearizability.
         let is_default = asked.level() == Some(Level::default()) && asked.assume.is_none();
         let has_options = asked.is_more_than_default() && (are_transactions || !is_default);
-        let (model, found_by) = model_for(history, &operations, model, are_transactions, has_options)?;
+        let (model, found_by) =
+            model_for(history, &operations, model, are_transactions, has_options, looked_at)?;
         if initial.is_some_and(|(text, _)| text == UNKNOWN) && !may_be_unknown(&model) {
             bail!(
                 "--initial {UNKNOWN} is for registers, lists and maps, not for the model {model}. Give its initial value"
@@ -474,6 +476,7 @@ fn model_for(
     named: Option<&str>,
     are_transactions: bool,
     has_options: bool,
+    looked_at: usize,
 ) -> anyhow::Result<(String, Option<String>)> {
     if let Some(model) = named
         && (!has_options || has_levels(model, are_transactions))
@@ -485,7 +488,7 @@ fn model_for(
     }
     // Without a level, values of registers may be written more than once: see [`AnomaliesFirst`].
     let among: &[DataModel] = if has_options { &DataModel::ALL } else { &[DataModel::ListAppend] };
-    let data = if are_transactions { DataModel::meant_by(history, among) } else { None };
+    let data = if are_transactions { DataModel::meant_by(history, among, looked_at) } else { None };
     let meant = match (data, Specification::shown_by(operations)) {
         (Some(data), _) => Ok((data.name(), "the operations are transactions".to_owned())),
         (None, Some(name)) => Ok((name, "the operations have arguments of that form".to_owned())),

@@ -80,7 +80,7 @@ pub(super) fn check(
         if let Some((_, negative)) =
             balances.iter().find(|(_, balance)| *balance < 0).filter(|_| !rules.may_be_negative)
         {
-            let allowed = "If that is allowed, use --initial {:negative-balances true}";
+            let allowed = "If that is allowed, use --initial '{:negative-balances true}'";
             findings.add(
                 "negative",
                 &[operation],

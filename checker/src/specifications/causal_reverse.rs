@@ -16,7 +16,20 @@ use crate::check::CheckError;
 use crate::linearizable::Initial;
 use crate::models::{elements, unknown_function, wrong_argument, wrong_result};
 
-const NAME: &str = "causal-reverse";
+pub(super) const NAME: &str = "causal-reverse";
+
+/// Whether numbers are written, and sets are read. No register would return them.
+pub(super) fn is_shown_by(operations: &[Operation<'_>]) -> bool {
+    let reads_set = |operation: &Operation<'_>| {
+        operation.f() == "read"
+            && matches!(operation.completion(), Completion::Ok { value: Value::Set(_), .. })
+    };
+    let writes_number =
+        |operation: &Operation<'_>| operation.f() == "write" && operation.value().as_int().is_some();
+    operations.iter().any(reads_set)
+        && operations.iter().any(writes_number)
+        && operations.iter().all(|operation| operation.f() == "read" || writes_number(operation))
+}
 
 /// Compares each read with the order of the writes.
 pub(super) fn check(

@@ -141,7 +141,8 @@ impl Specification {
         });
         // A priority queue may hold such pairs, too.
         let has_only_insertions = || operations.iter().all(|operation| operation.f() == "insert");
-        shown.filter(|name| *name != "write-skew" || has_only_insertions())
+        let shown = shown.filter(|name| *name != "write-skew" || has_only_insertions());
+        shown.or_else(|| causal_reverse::is_shown_by(operations).then_some(causal_reverse::NAME))
     }
 }
 

@@ -87,6 +87,14 @@ pub(super) fn decide(
     if doubtful.contains(level) || Level::of_table(SHOWN_BY_ANOMALIES).included().contains(level) {
         return Ok(());
     }
+    // Elle's lattice lacks this: no cycle of that level has fewer than two anti-dependencies (Cerone and Gotsman, "Analysing snapshot isolation", 2016).
+    if level == Level::of_table("parallel-snapshot-isolation")
+        && let Some(anomaly) = findings.worst(Level::of_table("consistent-view")).cloned()
+    {
+        let violates = vec![level.name().to_owned()];
+        findings.violation = Some(Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly }));
+        return Ok(());
+    }
     let levels = DECIDED.iter().map(|&(name, demand, order)| (Level::of_table(name), demand, order));
     let including: Vec<(Level, Demand, Order)> =
         levels.clone().filter(|(other, ..)| other.included().contains(level)).collect();

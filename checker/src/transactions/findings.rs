@@ -129,14 +129,14 @@ impl Findings {
         }
     }
 
-    /// Which levels the anomalies violate and which they do not, and the worst case of those that violate `level`.
+    /// Which levels the anomalies violate and which they leave open, and the worst case of those that violate `level`.
     fn reason(&self, level: Level, violated: Levels) -> String {
         let names: Vec<String> = self.cases.iter().map(|(anomaly, _)| anomaly.to_string()).collect();
         let weakest = violated.weakest().names().join(" and ");
         let left = level.included().without(violated).without(self.undecided).strongest().names();
         let left = match left.as_slice() {
             [] => String::new(),
-            names => format!(" This alone does not violate {}.", names.join(" or ")),
+            names => format!(" Such anomalies do not always violate {}.", names.join(" or ")),
         };
         let what =
             self.worst(level).map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));

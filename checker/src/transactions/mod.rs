@@ -102,13 +102,13 @@ impl DataModel {
     }
 
     /// The first one of `among` that all operations of a history mean, if they are transactions that write each value once. Without a write, what they
-    /// read decides. Only the first 100,000 of each independent key are looked at.
+    /// read decides. Of each independent key, only the first `looked_at` operations count.
     #[must_use]
-    pub fn meant_by(history: &History, among: &[DataModel]) -> Option<DataModel> {
+    pub fn meant_by(history: &History, among: &[DataModel], looked_at: usize) -> Option<DataModel> {
         let groups = history.by_key();
         let is_meant = |data: &DataModel| {
             let mut read = groups.iter().map(|(_, operations)| {
-                let first = operations.iter().take(100_000).cloned().collect();
+                let first = operations.iter().take(looked_at).cloned().collect();
                 Transactions::read_steps(*data, first, &Initial::NotSaid)
             });
             read.all(|transactions| transactions.is_ok())

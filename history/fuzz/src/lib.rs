@@ -79,12 +79,15 @@ fn check_accepted(history: &History) {
     }
 }
 
-/// What of `history` the format can say: Porcupine has clients only.
+/// What of `history` the format can say: Porcupine has clients only, and EDN names micro-operations by keywords.
 #[must_use]
 pub fn said_by(format: Format, history: &History) -> History {
     let mut events = history.events().to_vec();
     if format == Format::Porcupine {
         events.retain(|event| event.process.is_client());
+    }
+    for event in events.iter_mut().filter(|_| format == Format::Edn) {
+        event.value = labrys_history::with_keywords(event).unwrap_or_else(|| event.value.clone());
     }
     History::from_validated(events)
 }

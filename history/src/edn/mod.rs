@@ -20,6 +20,7 @@ mod write;
 pub(crate) use atom::is_keyword;
 pub(crate) use operations::read_operations;
 pub(crate) use parser::Parser;
+pub use write::with_keywords;
 pub(crate) use write::{write_event, write_value};
 
 /// Tags of ours.

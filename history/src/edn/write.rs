@@ -42,7 +42,7 @@ pub(crate) fn write_event<W: Write + ?Sized>(out: &mut W, event: &Event) -> fmt:
     out.write_str(", :f ")?;
     write_name(out, &event.f)?;
     out.write_str(", :value ")?;
-    let transaction = (&*event.f == "txn").then(|| with_keywords(&event.value)).flatten();
+    let transaction = with_keywords(event);
     let value = transaction.as_ref().unwrap_or(&event.value);
     match &event.key {
         None => write_value(out, value)?,
@@ -60,15 +60,20 @@ pub(crate) fn write_event<W: Write + ?Sized>(out: &mut W, event: &Event) -> fmt:
     out.write_str("}")
 }
 
-/// A transaction whose micro-operations are named by strings, with keywords instead: Elle refuses `["r" 1 nil]`.
-fn with_keywords(transaction: &Value) -> Option<Value> {
-    let Value::Vector(steps) = transaction else { return None };
-    let steps = steps.iter().map(|step| {
+/// The value of `event` as EDN has it, if that is another one: a transaction whose micro-operations are named by keywords, not by strings. Elle
+/// refuses `["r" 1 nil]`.
+#[must_use]
+pub fn with_keywords(event: &Event) -> Option<Value> {
+    let (Value::Vector(steps), "txn") = (&event.value, &*event.f) else { return None };
+    let renamed = |step: &Value| {
         let Value::Vector(step) = step else { return None };
-        let [Value::String(name), key, value] = &step[..] else { return None };
-        Some(Value::vector(vec![Value::keyword(name.clone()), key.clone(), value.clone()]))
-    });
-    steps.collect::<Option<Vec<Value>>>().map(Value::vector)
+        let [Value::String(name), rest @ ..] = &step[..] else { return None };
+        Some(Value::Vector(
+            std::iter::once(Value::keyword(name.clone())).chain(rest.iter().cloned()).collect(),
+        ))
+    };
+    steps.iter().find_map(renamed)?;
+    Some(Value::Vector(steps.iter().map(|step| renamed(step).unwrap_or_else(|| step.clone())).collect()))
 }
 
 /// Whether an extra field can be a field of an operation map.

@@ -509,6 +509,10 @@ fn logs_that_clients_wrote_in_batches_are_put_in_order_of_time() {
         .map(|&(client, kind, value, time)| (client, kind, value, time + client * 100))
         .collect();
     assert!(error_of(&lines(&skewed)).contains("--order-by"));
+    // Also if the lines of a few operations are mixed.
+    let mut mixed = skewed;
+    mixed.swap(1, 2);
+    assert!(error_of(&lines(&mixed)).contains("--order-by"));
 
     // A clock that was set once.
     let mut set = expected;

@@ -115,14 +115,14 @@ fn without_a_read_of_what_another_transaction_wrote_nothing_was_checked() {
 
 #[test]
 fn transactions_that_only_read_mean_what_they_read() {
-    let meant_by = |data, text: &str| DataModel::meant_by(&mini::history(data, text), &DataModel::ALL);
+    let meant_by = |data, text: &str| DataModel::meant_by(&mini::history(data, text), &DataModel::ALL, 9);
     assert_eq!(meant_by(DataModel::ListAppend, "rx12, rx1"), Some(DataModel::ListAppend));
     assert_eq!(meant_by(DataModel::RwRegister, "rx1 ry, rx1"), Some(DataModel::RwRegister));
     // Some independent keys may only be read.
     let mut events = mini::history(DataModel::RwRegister, "wx1, rx").into_events();
     events.iter_mut().for_each(|event| event.key = Some(Value::from(event.process.to_string())));
     let history = History::new(events).expect("a valid history");
-    assert_eq!(DataModel::meant_by(&history, &DataModel::ALL), Some(DataModel::RwRegister));
+    assert_eq!(DataModel::meant_by(&history, &DataModel::ALL, 9), Some(DataModel::RwRegister));
 }
 
 #[test]
