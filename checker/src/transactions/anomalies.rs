@@ -39,7 +39,7 @@ pub enum Anomaly {
 pub enum Shape {
     /// Only writes over writes.
     G0,
-    /// Also reads of what was written.
+    /// Also reads of what was written, or a transaction of which only a read says that it committed.
     G1c,
     /// Also one read of what was replaced later: an anti-dependency.
     GSingle,

@@ -106,12 +106,12 @@ enum Further {
 }
 
 impl Shape {
-    /// The dependency that every cycle of this shape has.
-    fn typical(self) -> Dependency {
+    /// The dependencies of which every cycle of this shape has one, as a set.
+    fn typical(self) -> u8 {
         match self {
-            Shape::G0 => Dependency::WriteWrite,
-            Shape::G1c => Dependency::WriteRead,
-            Shape::GSingle | Shape::GNonadjacent | Shape::G2 => Dependency::ReadWrite,
+            Shape::G0 => Dependency::WriteWrite.bit(),
+            Shape::G1c => Dependency::WriteRead.bit() | Dependency::UnconfirmedWriteWrite.bit(),
+            Shape::GSingle | Shape::GNonadjacent | Shape::G2 => Dependency::ReadWrite.bit(),
         }
     }
 
@@ -152,7 +152,7 @@ struct Search<'g> {
 
 impl<'g> Search<'g> {
     fn new(graph: &'g Graph, shape: Shape, order: Order) -> Search<'g> {
-        let reads = if shape == Shape::G0 { 0 } else { Dependency::WriteRead.bit() };
+        let reads = if shape == Shape::G0 { 0 } else { Shape::G1c.typical() };
         let further = match shape {
             Shape::G0 | Shape::G1c => Further::Never,
             // A cycle with one anti-dependency has no two in a row.
@@ -241,8 +241,8 @@ impl<'g> Search<'g> {
         // Places behind as many transactions, and behind one more.
         let (mut level, mut next) = (Vec::new(), Vec::new());
         steps.take(graph.edges_of(first).len())?;
-        for edge in graph.edges_of(first).iter().filter(|edge| edge.label == typical) {
-            self.reach(2 * edge.to + state, start, typical, &mut level, &mut next);
+        for edge in graph.edges_of(first).iter().filter(|edge| edge.label.bit() & typical != 0) {
+            self.reach(2 * edge.to + state, start, edge.label, &mut level, &mut next);
         }
         let mut transactions = 1;
         loop {
@@ -342,8 +342,8 @@ fn repetition(links: &[Link]) -> Option<(usize, usize)> {
 fn anomaly_of(links: &[Link]) -> Anomaly {
     let count = |label: Dependency| links.iter().filter(|link| link.label == label).count();
     let shape = match count(Dependency::ReadWrite) {
-        0 if count(Dependency::WriteRead) == 0 => Shape::G0,
-        0 => Shape::G1c,
+        0 if links.iter().any(|link| link.label.bit() & Shape::G1c.typical() != 0) => Shape::G1c,
+        0 => Shape::G0,
         1 => Shape::GSingle,
         _ if is_apart(links) => Shape::GNonadjacent,
         _ => Shape::G2,

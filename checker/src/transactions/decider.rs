@@ -20,7 +20,7 @@ use super::accesses::{Accesses, Read};
 use super::consistency::{Level, Levels};
 use super::contradiction::{self, Orders, Words};
 use super::findings::Findings;
-use super::history::{Action, INITIAL, NONE, Outcome, Step, Transactions, end_of, sessions_of};
+use super::history::{Action, INITIAL, NONE, Step, Transactions, end_of, sessions_of};
 use super::list_append::Lists;
 use super::rw_register::{Assumption, Registers};
 use super::seen::{self, Constraint, Kept};
@@ -307,7 +307,7 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
                 reads.push(read);
             }
         }
-        let is_known = transactions.outcomes[transaction as usize] == Outcome::Committed;
+        let is_known = transactions.is_committed(transaction);
         accesses.push(session, is_known, &reads, &writes);
     }
     if let Some(lists) = lists {
@@ -325,7 +325,7 @@ fn order_of_appends(transactions: &Transactions<'_>, lists: &Lists) -> Vec<Const
     let mut order = Vec::new();
     for after in transactions.with_effect() {
         for step in transactions.steps(after).iter().filter(|step| step.action == Action::Write) {
-            if let Some(before) = lists.before(step).filter(|before| *before != after) {
+            if let Some(before) = lists.before(step).last().copied().filter(|before| *before != after) {
                 order.push(Constraint { before, after, reader: after, key: step.key });
             }
         }

@@ -10,7 +10,7 @@
 use labrys_history::Process;
 use rustc_hash::FxHashMap;
 
-use super::history::{NONE, Outcome, Transactions};
+use super::history::{NONE, Transactions};
 
 /// Why a transaction comes before another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +26,20 @@ pub(super) enum Dependency {
     Process = 8,
     /// The first one ended before the second one began.
     Realtime = 16,
+    /// The second one replaced what the first one wrote, whose outcome is unknown. Only a read says that the first one committed, and at
+    /// read-uncommitted not even that. So a cycle needs this as it would need [`Dependency::WriteRead`]: it is G1c, or the read is G1a.
+    UnconfirmedWriteWrite = 32,
 }
 
 impl Dependency {
+    /// That of a transaction which replaced what `earlier` wrote.
+    pub fn on_write_of(earlier: u32, transactions: &Transactions<'_>) -> Dependency {
+        match transactions.is_committed(earlier) {
+            true => Dependency::WriteWrite,
+            false => Dependency::UnconfirmedWriteWrite,
+        }
+    }
+
     /// As a set of dependencies.
     pub const fn bit(self) -> u8 {
         self as u8
@@ -37,7 +48,7 @@ impl Dependency {
     /// The name in the literature.
     pub fn name(self) -> &'static str {
         match self {
-            Dependency::WriteWrite => "ww",
+            Dependency::WriteWrite | Dependency::UnconfirmedWriteWrite => "ww",
             Dependency::WriteRead => "wr",
             Dependency::ReadWrite => "rw",
             Dependency::Process => "process",
@@ -148,7 +159,7 @@ impl Edges {
             if let Some(before) = before {
                 self.add(before, transaction, ORDER);
             }
-            if transactions.outcomes[transaction as usize] == Outcome::Committed {
+            if transactions.is_committed(transaction) {
                 let junction = self.junction();
                 self.add(transaction, junction, ORDER);
                 if let Some(before) = before {

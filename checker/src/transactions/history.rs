@@ -351,6 +351,11 @@ impl<'h> Transactions<'h> {
         &self.steps[self.positions(transaction)]
     }
 
+    /// Whether the client of a transaction was told that it committed.
+    pub fn is_committed(&self, transaction: u32) -> bool {
+        self.outcomes[transaction as usize] == Outcome::Committed
+    }
+
     /// Whether a transaction is known to have taken effect.
     pub fn took_effect(&self, transaction: u32) -> bool {
         let outcome = self.outcomes.get(transaction as usize);
@@ -369,7 +374,7 @@ impl<'h> Transactions<'h> {
         for transaction in transactions {
             let operation = &self.operations[transaction as usize];
             moments.push((operation.invoked_at(), false, transaction));
-            if self.outcomes[transaction as usize] == Outcome::Committed {
+            if self.is_committed(transaction) {
                 moments.extend(operation.completed_at().map(|at| (at, true, transaction)));
             }
         }

@@ -100,15 +100,27 @@ impl Lists {
         shown.iter().rev().copied().find(|writer| *writer != reader).unwrap_or(INITIAL)
     }
 
-    /// The transaction whose append comes right before this one, as far as that is known.
-    pub fn before(&self, append: &Step<'_>) -> Option<u32> {
+    /// The transactions whose appends are known to come before this one, in order.
+    pub fn before(&self, append: &Step<'_>) -> &[u32] {
         let known = self.writers(append.key);
         let place = match self.behind[append.version as usize] {
-            UNCLEAR => return None,
+            UNCLEAR => 0,
             NONE => known.len(),
             behind => behind as usize - 1 - self.places_of(append.key).start,
         };
-        known.get(place.checked_sub(1)?).copied()
+        &known[..place]
+    }
+
+    /// Adds that an append comes behind the one before it. If that one may have failed, also behind the last one that did not.
+    fn add_append(&self, writer: u32, append: &Step<'_>, transactions: &Transactions<'_>, edges: &mut Edges) {
+        let Some((&last, earlier)) = self.before(append).split_last() else { return };
+        edges.add(last, writer, Dependency::on_write_of(last, transactions));
+        if !transactions.is_committed(last)
+            && transactions.is_committed(writer)
+            && let Some(&committed) = earlier.iter().rfind(|other| transactions.is_committed(**other))
+        {
+            edges.add(committed, writer, Dependency::WriteWrite);
+        }
     }
 
     /// Adds what follows from the order and from what was read. O(steps).
@@ -124,9 +136,7 @@ impl Lists {
         for transaction in transactions.with_effect() {
             for step in transactions.steps(transaction) {
                 if step.action == Action::Write {
-                    if let Some(before) = self.before(step) {
-                        edges.add(before, transaction, Dependency::WriteWrite);
-                    }
+                    self.add_append(transaction, step, transactions, edges);
                     if self.behind[step.version as usize] == NONE {
                         unread.push((step.key, transaction));
                     }

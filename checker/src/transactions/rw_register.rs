@@ -15,7 +15,7 @@ use super::consistency::Level;
 use super::explain::{VersionOrder, brief};
 use super::findings::Findings;
 use super::graph::{Dependency, Edges};
-use super::history::{Action, INITIAL, NONE, Outcome, Transactions, Version};
+use super::history::{Action, INITIAL, NONE, Transactions, Version};
 use super::seen::Constraint;
 use super::within::Access;
 use crate::sort::sort_by_numbers;
@@ -143,7 +143,7 @@ impl Registers {
             let Some(writer) = transactions.writer(later) else { continue };
             replaced_by.push((earlier, writer));
             if let Some(before) = transactions.writer(earlier) {
-                edges.add(before, writer, Dependency::WriteWrite);
+                edges.add(before, writer, Dependency::on_write_of(before, transactions));
             }
         }
         let reads = accesses.iter().filter(|access| access.read != NONE);
@@ -187,7 +187,7 @@ fn add_order_of_processes(transactions: &Transactions<'_>, accesses: &[Access], 
         if let Some(before) = latest.get(&place) {
             pairs.push((*before, access.first(), Assumption::SequentialKeys));
         }
-        if transactions.outcomes[access.transaction as usize] == Outcome::Committed {
+        if transactions.is_committed(access.transaction) {
             latest.insert(place, access.last());
         }
     }

@@ -41,7 +41,7 @@ fn assert_found(cases: &[Case], check: impl Fn(&str) -> CheckVerdict) {
 
 #[test]
 fn lists_show_each_anomaly() {
-    let cases: [Case; 27] = [
+    let cases: [Case; 30] = [
         ("ax1 ay1, ax2 ay2, rx12 ry21", &["G0"], &["read-uncommitted"]),
         ("ax1 fail, rx1", &["G1a"], &["read-committed"]),
         ("ax1 ax2, rx1", &["G1b", "G-single-item"], &["read-committed"]),
@@ -79,6 +79,10 @@ fn lists_show_each_anomaly() {
         // Of an unknown outcome, what others read counts.
         ("ax1 ay1 info, rx1 ry", &["G-single-item"], &["consistent-view", "repeatable-read"]),
         ("ax1 info, ax2, rx21, rx12", &["incompatible-order"], &["read-committed"]),
+        // At read-uncommitted, it may have been read and then have failed. What comes before and behind it keeps its order.
+        ("ax1 ay1 info, rx1, ax2 ay2, ry2", &["G1c"], &["read-committed"]),
+        ("ax1 ay1 info, ax2 ay2, rx12 ry21", &["G1c"], &["read-committed"]),
+        ("ax1 ay1, ax2 info, ax3 ay3, rx123 ry31", &["G0"], &["read-uncommitted"]),
     ];
     assert_found(&cases, lists);
 }

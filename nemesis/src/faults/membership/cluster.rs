@@ -101,7 +101,7 @@ impl<'a> Cluster<'a> {
             };
             self.said.borrow_mut().push(members.clone());
             let step = steps::next(members, &self.seen(members, wanted));
-            missing = format!("{step:?}");
+            missing = step.missing();
             let taken = match &step {
                 Step::Settled => return Ok(Some(())),
                 Step::Wait(_) => Ok(()),

@@ -73,6 +73,25 @@ pub(super) enum Step {
     Change(Change),
 }
 
+impl Step {
+    /// What is not yet as it is to be, in words.
+    pub fn missing(&self) -> String {
+        match self {
+            Step::Settled => String::new(),
+            Step::Wait(what) => what.clone(),
+            Step::Start { node, id } => format!("{node} has not started as member {id}"),
+            Step::Add { node, id } => format!("{node} has not been added as member {id}"),
+            Step::Change(Change { promote, remove, demote }) => {
+                let changes = [(promote, "promoted"), (remove, "removed"), (demote, "demoted")];
+                let missing = changes.into_iter().flat_map(|(ids, change)| {
+                    ids.iter().map(move |id| format!("member {id} has not been {change}"))
+                });
+                missing.collect::<Vec<_>>().join(", ")
+            }
+        }
+    }
+}
+
 /// Members, by id, that get a vote, lose it, or are members no more.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Change {
