@@ -8,7 +8,7 @@
 //!
 //! Most operations are no choice, and are placed as soon as they can be: see [`Order::is_safe`]. A wrong choice may show only when
 //! all concurrent operations are placed. So a search that makes no progress gives up beginnings that are [deadlocked](Order::is_deadlocked), without
-//! trying these operations in every order.
+//! trying these operations in every order. If that is not enough either, it begins again with all that is [`implied`].
 //!
 //! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations ([`Accesses::split`]). With snapshot isolation no
 //! two transactions overlap that write the same key: a read then claims the keys that its transaction will write.
@@ -18,6 +18,7 @@ use rustc_hash::FxHashSet;
 use super::accesses::Accesses;
 use super::graph::{Dependency, Edges, Graph};
 use super::history::{INITIAL, NONE};
+use super::implied;
 use super::seen::Constraint;
 use crate::budget::{Account, Exhausted, Meter, Pace};
 
@@ -41,7 +42,25 @@ pub(super) fn exists(
     if constraints.iter().any(|constraint| constraint.after == INITIAL) {
         return Ok(false);
     }
-    let mut order = Order::new(accesses, constraints, is_exclusive);
+    let number = accesses.number();
+    let at_first =
+        if number <= implied::MOST_OPERATIONS { dead_ends.min(number as usize) } else { dead_ends };
+    match search(Order::new(accesses, constraints, is_exclusive), ends, at_first, meter) {
+        Err(Exhausted::Steps) if at_first < dead_ends => {
+            let order = Order::with_implied(accesses, constraints, is_exclusive, meter)?;
+            order.map_or(Ok(false), |order| search(order, ends, dead_ends, meter))
+        }
+        found => found,
+    }
+}
+
+/// Whether all operations can be placed: see [`exists`].
+fn search(
+    mut order: Order<'_>,
+    ends: &[u64],
+    dead_ends: usize,
+    meter: &Meter<'_>,
+) -> Result<bool, Exhausted> {
     let (mut pace, mut account) = (Pace::new(meter), Account::open(meter));
     let mut failed: FxHashSet<Box<[u32]>> = FxHashSet::default();
     let bytes_of_set = size_of_val(&*order.heads) + 2 * size_of::<Box<[u32]>>();
@@ -160,6 +179,18 @@ impl<'a> Order<'a> {
             is_exclusive,
             claimed_by: vec![NONE; accesses.keys],
         }
+    }
+
+    /// The same with what is [`implied`], unless that is a contradiction.
+    fn with_implied(
+        accesses: &'a Accesses,
+        constraints: &[Constraint],
+        is_exclusive: bool,
+        meter: &Meter<'_>,
+    ) -> Result<Option<Order<'a>>, Exhausted> {
+        let known = Order::new(accesses, constraints, is_exclusive).behind;
+        let implied = implied::constraints(accesses, &known, is_exclusive, meter)?;
+        Ok(implied.map(|implied| Order::new(accesses, &[constraints, &implied].concat(), is_exclusive)))
     }
 
     /// The next operation of a chain, if it can be placed now. Keys that are `open` can be written although their values have still to be read.
@@ -295,5 +326,61 @@ impl<'a> Order<'a> {
                 self.waiting[read.key as usize] += 1;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use labrys_seed::{Rng, Seed};
+    use rand::Rng as _;
+    use rand::seq::IndexedRandom as _;
+
+    use super::*;
+    use crate::budget::Budget;
+    use crate::transactions::accesses::Read;
+
+    /// A few transactions that read what any earlier one wrote.
+    fn transactions(rng: &mut Rng) -> Accesses {
+        let (number, keys) = (rng.random_range(3..10), rng.random_range(1..4));
+        let sessions = if rng.random() { number } else { 3 };
+        let mut accesses = Accesses::new(sessions as usize, keys as usize);
+        let mut writers = vec![vec![INITIAL]; keys as usize];
+        for transaction in 0..number {
+            let is_known = rng.random_bool(0.8);
+            let read = |key: u32| {
+                let writer = *writers[key as usize].choose(rng)?;
+                (is_known && rng.random_bool(0.4)).then_some(Read { key, writer })
+            };
+            let reads: Vec<Read> = (0..keys).filter_map(read).collect();
+            let writes: Vec<u32> = (0..keys).filter(|_| rng.random()).collect();
+            writes.iter().for_each(|key| writers[*key as usize].push(transaction));
+            accesses.push(transaction % sessions, is_known, &reads, &writes);
+        }
+        accesses
+    }
+
+    /// The search by itself is compared with all orders in `tests/checker/transactions/deciders.rs`. Histories of that size hardly get further.
+    #[test]
+    fn what_is_implied_changes_no_answer_and_gives_most_of_those_without_an_order() {
+        let meter = Meter::new(Budget::unlimited());
+        let (mut with_order, mut refuted, mut left_to_search) = (0, 0, 0);
+        for number in 0..10_000 {
+            let whole = transactions(&mut Seed(0x1a).fork_index(number).rng());
+            let split = whole.split();
+            for (accesses, is_exclusive) in [(&whole, false), (&split, false), (&split, true)] {
+                let ends: Vec<u64> = (0..u64::from(accesses.number())).collect();
+                let exists = |order| search(order, &ends, usize::MAX, &meter).unwrap();
+                let expected = exists(Order::new(accesses, &[], is_exclusive));
+                let found = Order::with_implied(accesses, &[], is_exclusive, &meter).unwrap().map(exists);
+                assert_eq!(found.unwrap_or(false), expected, "{number}, {is_exclusive}: {accesses:?}");
+                match found {
+                    Some(true) => with_order += 1,
+                    Some(false) => left_to_search += 1,
+                    None => refuted += 1,
+                }
+            }
+        }
+        assert!(with_order > 5_000 && refuted > 2_000, "{with_order}, {refuted}");
+        assert!(left_to_search * 20 < refuted, "{left_to_search}, {refuted}");
     }
 }

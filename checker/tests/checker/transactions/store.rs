@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use labrys_checker::transactions::{Assumption, DataModel};
 use labrys_checker::verdict::Validity;
-use labrys_checker::{CheckConfig, Isolation, check};
+use labrys_checker::{Budget, CheckConfig, Isolation, check};
 use labrys_history::{Draft, EventKind, History, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
@@ -164,14 +164,22 @@ fn size(rng: &mut Rng) -> Size {
     }
 }
 
-/// How many of so many histories of a store violate the level that is asked for. None may, if the store keeps to that level.
+/// A search that needs more for so few transactions has gone astray.
+const MEMORY_LIMIT_BYTES: usize = 16 << 20;
+
+/// How many of so many histories of a store violate the level that is asked for. None may, if the store keeps to that level. Each is decided.
 fn violations(store: Store, data: DataModel, asked: &str, number: u64) -> u64 {
     let isolation = Isolation { level: level(asked), ..Isolation::of(data) };
     let mut invalid = 0;
     for number in 0..number {
         let mut rng = Seed(0x150).fork(store.level()).fork_index(number).rng();
         let size = size(&mut rng);
-        let verdict = check_operations(&run(store, data, size, &mut rng), isolation.clone());
+        let budget = Budget::unlimited().with_memory_limit_bytes(MEMORY_LIMIT_BYTES);
+        let config = CheckConfig::default().with(isolation.clone()).within(budget);
+        let verdict = check(&run(store, data, size, &mut rng), &config).unwrap().checks.remove(0);
+        let is_decided =
+            verdict.validity != Validity::Unknown || verdict.reason.starts_with("nothing was checked");
+        assert!(is_decided || asked == "cursor-stability", "{store:?} {data:?} {number}: {verdict:#?}");
         invalid += u64::from(verdict.validity == Validity::Invalid);
         if asked == store.level() {
             assert_ne!(verdict.validity, Validity::Invalid, "{store:?} {data:?} {number}: {verdict:#?}");
@@ -184,14 +192,14 @@ fn violations(store: Store, data: DataModel, asked: &str, number: u64) -> u64 {
 fn a_store_shows_no_anomaly_that_its_level_forbids() {
     for store in [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted] {
         for data in DataModel::ALL {
-            violations(store, data, store.level(), histories(1_000));
+            violations(store, data, store.level(), histories(10_000));
         }
     }
 }
 
 #[test]
 fn a_store_shows_the_anomalies_of_its_level_where_a_stronger_one_is_asked_for() {
-    let number = histories(300);
+    let number = histories(10_000);
     for data in DataModel::ALL {
         for (store, asked) in [
             (Store::Snapshot, "serializable"),
