@@ -38,7 +38,8 @@ const PRELOADED: usize = 64;
 pub(super) enum Outcome {
     /// It took effect, and what it read is known.
     Committed,
-    /// Its client does not know, but another transaction read what it wrote: it took effect.
+    /// Its client does not know, but another transaction read what it wrote. It counts as having taken effect. If it has not, that read is G1a, which
+    /// only read-uncommitted allows: so no violation of that level may rest on it.
     Observed,
     /// It may have taken effect.
     Unknown,
@@ -315,7 +316,7 @@ impl<'h> Transactions<'h> {
         }
     }
 
-    /// The version of `key` with this value, which a committed transaction read: so its writer took effect, unless it failed.
+    /// The version of `key` with this value, which a committed transaction read: so its writer is [`Outcome::Observed`], if nothing else is known.
     pub fn observe(&mut self, key: u32, value: &'h Value) -> u32 {
         let next = self.versions.len() as u32;
         let version = *self.version_numbers[key as usize].entry(value.clone()).or_insert(next);
@@ -356,13 +357,13 @@ impl<'h> Transactions<'h> {
         self.outcomes[transaction as usize] == Outcome::Committed
     }
 
-    /// Whether a transaction is known to have taken effect.
+    /// Whether a transaction committed, or was [observed](Outcome::Observed).
     pub fn took_effect(&self, transaction: u32) -> bool {
         let outcome = self.outcomes.get(transaction as usize);
         matches!(outcome, Some(Outcome::Committed | Outcome::Observed))
     }
 
-    /// The transactions that are known to have taken effect, in order of invocation.
+    /// The transactions that [took effect](Self::took_effect), in order of invocation.
     pub fn with_effect(&self) -> impl Iterator<Item = u32> {
         (0..self.outcomes.len() as u32).filter(move |transaction| self.took_effect(*transaction))
     }

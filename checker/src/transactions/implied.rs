@@ -31,6 +31,8 @@ pub(super) fn constraints(
     meter: &Meter<'_>,
 ) -> Result<Option<Vec<Constraint>>, Exhausted> {
     let number = accesses.number();
+    let closure_bytes = (number as usize).pow(2) / 8;
+    meter.check_memory(closure_bytes)?;
     let later = vec![FixedBitSet::with_capacity(number as usize); number as usize];
     let mut closure = Closure { later, is_cyclic: false, pace: Pace::new(meter) };
     let mut writers = vec![Vec::new(); accesses.keys];
@@ -53,6 +55,8 @@ pub(super) fn constraints(
             if closure.is_cyclic {
                 return Ok(None);
             }
+            // The search makes a copy of them, and a graph.
+            meter.check_memory(closure_bytes + 3 * size_of_val(constraints.as_slice()))?;
         }
         if constraints.len() == found {
             return Ok(Some(constraints));
@@ -90,7 +94,8 @@ impl Closure<'_> {
         Ok(true)
     }
 
-    /// The choices about `operation` that are decided. `writers` are by key.
+    /// The choices about `operation` that are decided. `writers` are by key, the last one first. Of the writes before or behind an operation, the nearest
+    /// come first, because most others follow from them.
     fn decided(
         &mut self,
         accesses: &Accesses,
@@ -103,19 +108,17 @@ impl Closure<'_> {
         let mut decided = Vec::new();
         for &Read { key, writer } in accesses.reads(operation) {
             self.pace.work(writers[key as usize].len())?;
-            for other in others(key).filter(|other| *other != writer) {
-                if self.precedes(writer, other) {
-                    decided.push(constraint(key, operation, other));
-                } else if self.precedes(other, operation) {
-                    decided.push(constraint(key, other, writer));
-                }
-            }
+            let (later, open): (Vec<u32>, Vec<u32>) =
+                others(key).filter(|other| *other != writer).partition(|other| self.precedes(writer, *other));
+            decided.extend(later.into_iter().rev().map(|other| constraint(key, operation, other)));
+            let earlier = open.into_iter().filter(|other| self.precedes(*other, operation));
+            decided.extend(earlier.map(|other| constraint(key, other, writer)));
         }
         // Of a transaction of unknown outcome, only the second operation takes place.
         let beginning = |commit: u32| commit - u32::from(accesses.is_known(commit));
         for &key in accesses.writes(operation).iter().filter(|_| is_exclusive) {
             self.pace.work(writers[key as usize].len())?;
-            let later = others(key).filter(|other| self.precedes(beginning(operation), *other));
+            let later = others(key).rev().filter(|other| self.precedes(beginning(operation), *other));
             decided.extend(later.map(|other| constraint(key, operation, beginning(other))));
         }
         Ok(decided)

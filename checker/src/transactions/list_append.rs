@@ -15,7 +15,7 @@
 use std::ops::Range;
 
 use labrys_history::Value;
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::anomalies::Anomaly;
 use super::explain::{VersionOrder, brief};
@@ -111,18 +111,6 @@ impl Lists {
         &known[..place]
     }
 
-    /// Adds that an append comes behind the one before it. If that one may have failed, also behind the last one that did not.
-    fn add_append(&self, writer: u32, append: &Step<'_>, transactions: &Transactions<'_>, edges: &mut Edges) {
-        let Some((&last, earlier)) = self.before(append).split_last() else { return };
-        edges.add(last, writer, Dependency::on_write_of(last, transactions));
-        if !transactions.is_committed(last)
-            && transactions.is_committed(writer)
-            && let Some(&committed) = earlier.iter().rfind(|other| transactions.is_committed(**other))
-        {
-            edges.add(committed, writer, Dependency::WriteWrite);
-        }
-    }
-
     /// Adds what follows from the order and from what was read. O(steps).
     pub fn add_dependencies(
         &self,
@@ -133,10 +121,24 @@ impl Lists {
         // By key: who read the last version that is known, and who appended what no read shows.
         let mut readers: Vec<(u32, u32)> = Vec::new();
         let mut unread: Vec<(u32, u32)> = Vec::new();
+        // An append comes behind the one before it. If that one may have failed, also behind the last one that did not: by key and place.
+        let mut last_committed: FxHashMap<(u32, usize), Option<u32>> = FxHashMap::default();
+        let mut add_append = |writer: u32, append: &Step<'_>, edges: &mut Edges| {
+            let Some((&last, earlier)) = self.before(append).split_last() else { return };
+            edges.add(last, writer, Dependency::on_write_of(last, transactions));
+            if !transactions.is_committed(last) && transactions.is_committed(writer) {
+                let find = || earlier.iter().copied().rfind(|other| transactions.is_committed(*other));
+                if let Some(committed) =
+                    *last_committed.entry((append.key, earlier.len())).or_insert_with(find)
+                {
+                    edges.add(committed, writer, Dependency::WriteWrite);
+                }
+            }
+        };
         for transaction in transactions.with_effect() {
             for step in transactions.steps(transaction) {
                 if step.action == Action::Write {
-                    self.add_append(transaction, step, transactions, edges);
+                    add_append(transaction, step, edges);
                     if self.behind[step.version as usize] == NONE {
                         unread.push((step.key, transaction));
                     }
@@ -290,12 +292,16 @@ fn check_order_of_steps(
     if previous == NONE || !transactions.took_effect(writer) || has(previous) {
         return;
     }
-    findings.add(transactions, Anomaly::CyclicVersions, || {
+    let (anomaly, so) = match transactions.is_committed(writer) {
+        true => (Anomaly::CyclicVersions, ""),
+        false => (Anomaly::G1a, ", so T1 failed"),
+    };
+    findings.add(transactions, anomaly, || {
         let (key, first) = (transactions.keys[key as usize], transactions.versions[previous as usize].value);
         let (involved, who) =
             if reader == writer { (vec![writer], "") } else { (vec![writer, reader], "T2 ") };
         let what = format!("T1 appended {first} to key {key} and then {value}, but {who}read a list");
-        (involved, format!("{what} that has {value} without {first} before it"))
+        (involved, format!("{what} that has {value} without {first} before it{so}"))
     });
 }
 

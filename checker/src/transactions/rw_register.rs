@@ -8,7 +8,7 @@
 //! O(n log n); with linearizable keys O(n · c) for c concurrent transactions on a key.
 
 use labrys_history::Process;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::anomalies::Anomaly;
 use super::consistency::Level;
@@ -112,6 +112,7 @@ impl Registers {
         remove_cycles(transactions, &mut pairs, findings);
         let mut pairs: Vec<(u32, u32)> =
             pairs.into_iter().map(|(earlier, later, _)| (earlier, later)).collect();
+        pairs.extend(across_unknown_outcomes(transactions, &pairs));
         pairs.sort_unstable();
         pairs.dedup();
         findings.unordered += unordered(transactions, accesses, &pairs);
@@ -206,6 +207,30 @@ fn add_order_of_real_time(transactions: &Transactions<'_>, accesses: &[Access], 
             pairs.push((before, after, Assumption::LinearizableKeys));
         }
     }
+}
+
+/// Pairs of committed versions with only those of unknown outcome between them. They are in this order also if those failed.
+fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]) -> Vec<(u32, u32)> {
+    let is_committed =
+        |version: u32| transactions.writer(version).map(|writer| transactions.is_committed(writer));
+    let mut before: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
+    for &(earlier, later) in pairs.iter().filter(|(_, later)| is_committed(*later) == Some(false)) {
+        before.entry(later).or_default().push(earlier);
+    }
+    let mut across = Vec::new();
+    for &(unknown, later) in pairs {
+        if !before.contains_key(&unknown) || is_committed(later) != Some(true) {
+            continue;
+        }
+        let (mut open, mut seen) = (vec![unknown], FxHashSet::default());
+        while let Some(version) = open.pop() {
+            if is_committed(version) == Some(true) {
+                across.push((version, later));
+            }
+            open.extend(before.get(&version).into_iter().flatten().filter(|earlier| seen.insert(**earlier)));
+        }
+    }
+    across
 }
 
 /// Reports keys whose versions have no order. Of these, what follows from the strongest assumption is left out, until the rest has an order.

@@ -8,7 +8,8 @@
 //!
 //! Most operations are no choice, and are placed as soon as they can be: see [`Order::is_safe`]. A wrong choice may show only when
 //! all concurrent operations are placed. So a search that makes no progress gives up beginnings that are [deadlocked](Order::is_deadlocked), without
-//! trying these operations in every order. If that is not enough either, it begins again with all that is [`implied`].
+//! trying these operations in every order. If that is not enough either, it begins again with all that is [`implied`], unless there are more than
+//! [`implied::MOST_OPERATIONS`].
 //!
 //! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations ([`Accesses::split`]). With snapshot isolation no
 //! two transactions overlap that write the same key: a read then claims the keys that its transaction will write.
@@ -46,7 +47,7 @@ pub(super) fn exists(
     let at_first =
         if number <= implied::MOST_OPERATIONS { dead_ends.min(number as usize) } else { dead_ends };
     match search(Order::new(accesses, constraints, is_exclusive), ends, at_first, meter) {
-        Err(Exhausted::Steps) if at_first < dead_ends => {
+        Err(Exhausted::Steps | Exhausted::Memory(_)) if at_first < dead_ends => {
             let order = Order::with_implied(accesses, constraints, is_exclusive, meter)?;
             order.map_or(Ok(false), |order| search(order, ends, dead_ends, meter))
         }

@@ -41,7 +41,7 @@ fn assert_found(cases: &[Case], check: impl Fn(&str) -> CheckVerdict) {
 
 #[test]
 fn lists_show_each_anomaly() {
-    let cases: [Case; 30] = [
+    let cases: [Case; 31] = [
         ("ax1 ay1, ax2 ay2, rx12 ry21", &["G0"], &["read-uncommitted"]),
         ("ax1 fail, rx1", &["G1a"], &["read-committed"]),
         ("ax1 ax2, rx1", &["G1b", "G-single-item"], &["read-committed"]),
@@ -82,6 +82,7 @@ fn lists_show_each_anomaly() {
         // At read-uncommitted, it may have been read and then have failed. What comes before and behind it keeps its order.
         ("ax1 ay1 info, rx1, ax2 ay2, ry2", &["G1c"], &["read-committed"]),
         ("ax1 ay1 info, ax2 ay2, rx12 ry21", &["G1c"], &["read-committed"]),
+        ("ax1 ax2 info, rx2", &["G-single-item", "G1a"], &["read-committed"]),
         ("ax1 ay1, ax2 info, ax3 ay3, rx123 ry31", &["G0"], &["read-uncommitted"]),
     ];
     assert_found(&cases, lists);
@@ -143,6 +144,13 @@ fn cyclic_versions_are_values_without_an_order() {
         let verdict = registers(text, Assumption::SequentialKeys);
         assert!(anomalies(&verdict).contains("cyclic-versions"), "{text}: {verdict:#?}");
     }
+}
+
+#[test]
+fn committed_writes_keep_their_order_whatever_became_of_one_between_them() {
+    let text = "0: wx1 wy1; 1: wx2 info; 2: wx3 wy3; 3: rx1 ry3; 3: rx2 ry1; 3: rx3";
+    let verdict = registers(text, Assumption::SequentialKeys);
+    assert!(anomalies(&verdict).contains("G0"), "{verdict:#?}");
 }
 
 #[test]
