@@ -55,6 +55,10 @@ pub struct RunOutcome {
     pub warnings: Vec<String>,
 }
 
+/// A system that has recovered is given at least so long for each final read. A short timeout keeps clients busy during faults. But final reads can be
+/// large, all clients begin them at once, and without them the verdict is unknown.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The one operation that workloads can do without.
 const COMPARE_AND_SET: &str = "cas";
 
@@ -321,6 +325,9 @@ impl Stage {
     async fn perform_finally(&mut self, recovered: bool) -> Result<()> {
         if let Some(mut generator) = self.final_generator.take() {
             self.note("final-reads", Value::fields([("recovered", Value::Bool(recovered))]))?;
+            if recovered {
+                self.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
+            }
             // Not stopped by a signal: without the last reads, lost writes stay unseen.
             self.interpreter.run(&mut generator, &Stop::new()).await?;
         }

@@ -236,7 +236,7 @@ options! {
     [value_name = "NAME=VALUE"] option [was "store-option"]: Vec<String> = |_| Vec::new();
     /// Directory in which the run directories are created
     [value_name = "DIR"] out: PathBuf = |_| PathBuf::from("labrys-runs");
-    /// How long a client waits for an answer
+    /// How long a client waits for an answer. For the final reads of real nodes, it waits at least 2 s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     operation_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
     /// How long the cluster may take to start, and to recover after the faults are undone

@@ -33,8 +33,8 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -122,6 +122,7 @@ pub struct Interpreter {
     clock: Arc<dyn Clock>,
     threads: Threads,
     counters: Arc<Counters>,
+    raised_timeout: Arc<OnceLock<Duration>>,
     clients: Vec<Hand>,
     nemesis: Hand,
     reports: mpsc::UnboundedReceiver<Report>,
@@ -142,7 +143,12 @@ impl Interpreter {
     pub fn new(config: &InterpreterConfig, equipment: Equipment) -> Interpreter {
         let (report, reports) = mpsc::unbounded_channel();
         let clock = Arc::clone(&equipment.clock);
-        let means = Arc::new(Means { config: config.clone(), equipment });
+        let raised_timeout = Arc::default();
+        let means = Arc::new(Means {
+            config: config.clone(),
+            equipment,
+            raised_timeout: Arc::clone(&raised_timeout),
+        });
         let clients = (0..config.client_threads).map(|number| {
             let (jobs, inbox) = mpsc::unbounded_channel();
             let worker = Worker::new(number, Arc::clone(&means));
@@ -156,6 +162,7 @@ impl Interpreter {
             clock,
             threads: Threads::new(config.client_threads, config.seed.fork("threads")),
             counters: Arc::default(),
+            raised_timeout,
             clients,
             nemesis: Hand { jobs, task },
             reports,
@@ -166,6 +173,11 @@ impl Interpreter {
     /// What has happened so far, live.
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
+    }
+
+    /// From now on, a client is given at least so long for an operation. Only the first call counts.
+    pub fn raise_operation_timeout(&self, timeout: Duration) {
+        self.raised_timeout.get_or_init(|| timeout);
     }
 
     /// Carries out what `generator` proposes until it is exhausted or `stop` is given, and then waits for the operations in

@@ -384,6 +384,28 @@ async fn a_slow_client_does_not_delay_the_times_of_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_raised_timeout_counts_for_later_operations_and_is_never_a_shorter_one() {
+    let outcomes = async |configured_s: u64, raised_s: u64| {
+        let mut bench = Bench::new(
+            1,
+            Scripted::new(|op, _| async move {
+                tokio::time::sleep(Duration::from_secs(10)).await;
+                Outcome::Ok(op.value)
+            }),
+        );
+        bench.config.operation_timeout = Duration::from_secs(configured_s);
+        let clock: Arc<dyn Clock> = Arc::new(TokioClock(tokio::time::Instant::now()));
+        let mut interpreter = bench.interpreter(Arc::new(MemorySink::new(Arc::clone(&clock))), clock);
+        interpreter.run(&mut reads(1), &bench.stop).await.expect("it ends");
+        interpreter.raise_operation_timeout(Duration::from_secs(raised_s));
+        interpreter.run(&mut reads(2), &bench.stop).await.expect("it ends");
+        interpreter.counters().now()
+    };
+    assert_eq!(outcomes(1, 20).await, [2, 0, 1]);
+    assert_eq!(outcomes(20, 1).await, [3, 0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn operations_begin_when_the_generator_says() {
     let paced = || clients(repeat(op("read")).stagger(Duration::from_millis(50), Seed(1)).limit(4));
     let planned = Simulation::new(3).latency_ns(0).run(paced());

@@ -1,6 +1,6 @@
 //! [`Worker`]: the task of one client thread.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
@@ -23,6 +23,8 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct Means {
     pub config: InterpreterConfig,
     pub equipment: Equipment,
+    /// See [`super::Interpreter::raise_operation_timeout`].
+    pub raised_timeout: Arc<OnceLock<Duration>>,
 }
 
 /// The completion of a thread's operation as recorded, or why the run cannot go on.
@@ -131,7 +133,11 @@ impl Worker {
         let Some(Opened { client, .. }) = &mut self.opened else {
             return Outcome::Fail { error: Value::keyword("cannot-open") };
         };
-        let timeout = self.means.config.operation_timeout;
+        let timeout = self
+            .means
+            .config
+            .operation_timeout
+            .max(self.means.raised_timeout.get().copied().unwrap_or_default());
         let invoked = catch(client.invoke(op, timeout));
         match tokio::time::timeout(timeout + GRACE, invoked).await {
             Ok(Ok(outcome)) => outcome,
