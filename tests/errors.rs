@@ -72,6 +72,24 @@ fn the_doctor_reports_iptables_as_missing_if_any_program_of_a_partition_fails() 
     assert!(sound.stdout.contains("\"iptables\""), "{}", sound.stdout);
 }
 
+#[test]
+fn seeds_draw_network_faults_where_the_doctor_finds_what_they_need_and_say_so_if_not() {
+    const LEFT_OUT: &str = "no seed draws faults of the kind `network`";
+    let directory = tempfile::tempdir().unwrap();
+    let diagnosis = run(directory.path(), "doctor --json").expect_code(0).json();
+    let probes = diagnosis["probes"].as_array().unwrap();
+    let has = |name: &str| probes.iter().any(|probe| probe["name"] == name && probe["status"] == "ok");
+    let has_all = ["xt_length", "xt_statistic", "xt_TEE", "nfqueue"].into_iter().all(has);
+    let test = "test --seed 1000000 --nodes 3 --time-limit 1s";
+    let printed = run(directory.path(), test).stderr;
+    assert_eq!([printed.contains("--inbound-cut "), !printed.contains(LEFT_OUT)], [has_all; 2], "{printed}");
+
+    write_failing(&directory.path().join("unshare"), "not here");
+    let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
+    let printed = finish(labrys(directory.path(), test).env("PATH", path)).stderr;
+    assert!(printed.contains(LEFT_OUT) && !printed.contains("--inbound-cut "), "{printed}");
+}
+
 /// Runs a script in a user namespace of its own, which makes it work without root, too.
 fn run_unshared(directory: &Path, script: &str) -> common::Finished {
     let mut command = Command::new("unshare");

@@ -8,7 +8,7 @@ use std::fs::OpenOptions;
 use std::net::{AddrParseError, IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use labrys_nemesis::{DiskKind, Family, Host, find_libfaketime, try_partition};
 use nix::sys::resource::{Resource, getrlimit};
@@ -359,11 +359,8 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
     Err(failed(first.trim().to_owned()))
 }
 
-/// The modules of the kernel that faults of the network need, and partitions that drop only packets with data.
-const PACKET_MODULES: [&str; 5] = ["xt_length", "xt_statistic", "xt_TEE", "xt_NFQUEUE", "nfnetlink_queue"];
-
 /// The families of faults for which a testbed lacks a device or a module of the kernel. Of other machines nothing is known, so they count as
-/// machines without them. Nothing is tried, which takes longer.
+/// machines without them.
 pub fn missing_families(testbed: &str) -> Vec<Family> {
     let mut missing = Vec::new();
     if testbed == SIMULATOR {
@@ -373,19 +370,24 @@ pub fn missing_families(testbed: &str) -> Vec<Family> {
     if !is_here || OpenOptions::new().read(true).write(true).open("/dev/fuse").is_err() {
         missing.extend([Family::Disk, Family::PowerCut]);
     }
-    if !is_here || !PACKET_MODULES.into_iter().all(has_module) {
+    if !is_here || !*TAKES_PACKET_RULES {
         missing.push(Family::Network);
     }
     missing
 }
 
-fn has_module(name: &str) -> bool {
-    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
-    let release = read(Path::new("/proc/sys/kernel/osrelease"));
-    let modules = Path::new("/lib/modules").join(release.trim());
-    let is_listed = |file: &str| read(&modules.join(file)).contains(&format!("/{name}.ko"));
-    Path::new("/sys/module").join(name).exists() || is_listed("modules.dep") || is_listed("modules.builtin")
-}
+/// Whether the kernel takes the rules of network faults, and of partitions that drop only packets with data. They are tried in a namespace that ends at
+/// once, which takes some milliseconds. No file says it: a container has no list of modules, and those that are built in may be missing in `/sys/module`.
+static TAKES_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
+    let rule =
+        "iptables -w -t mangle -A OUTPUT -m length --length 1 -m statistic --mode random --probability 0.5";
+    let script = format!("{rule} -j NFQUEUE && {rule} -j TEE --gateway {UNUSED_ADDRESS}");
+    let succeeds = |namespaces| {
+        run("unshare", &[namespaces, "sh", "-c", &script]).is_ok_and(|output| output.status.success())
+    };
+    // As root, or else in a user namespace.
+    succeeds("-n") || succeeds("-rn")
+});
 
 #[cfg(test)]
 mod tests {

@@ -15,9 +15,6 @@ use crate::system::{Cluster, ClusterSignals};
 
 const BETWEEN_CHECKS: Duration = Duration::from_millis(20);
 
-/// What is known of the nodes is a little older than their recovery.
-const LEADER_KNOWN_WITHIN: Duration = Duration::from_secs(5);
-
 /// Cuts a node of a recovered cluster off, and leaves it so: the value of the event `liveness`. `None` if the run is stopped before.
 ///
 /// # Errors
@@ -29,7 +26,8 @@ pub(crate) async fn liveness(
     stop: &Stop,
 ) -> Result<Option<Value>> {
     let (cut, is_of_leader) = (config.inbound_cut, config.inbound_cut == InboundCut::Leader);
-    let node = wait(cluster, LEADER_KNOWN_WITHIN, |signals| {
+    // What is known of the nodes is older than their recovery, on a busy machine by seconds.
+    let node = wait(cluster, config.recovery_timeout, |signals| {
         let leader = newest_leader(signals)?;
         config.node_names().into_iter().find(|node| (*node == leader) == is_of_leader)
     });

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use anyhow::Context;
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{ATTACHED, ConfigError, NETNS, TestConfig, TestOptions, WORKLOADS, swarm};
+use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::planned;
 use labrys_harness::interpreter::Stop;
 use labrys_harness::progress::Progress;
@@ -193,6 +194,12 @@ pub(super) fn print_drawn(options: &TestOptions, config: &TestConfig, system: &S
     if options.swarm == Some(true) {
         let given = options.clone().or(system.description.defaults.clone());
         eprintln!("drawn from seed {}: {}", config.seed, swarm::in_words(&given, config));
+        let is_left_to_seed = given.nemesis.is_none() && given.faults.is_none();
+        if is_left_to_seed && config.testbed == NETNS {
+            for family in missing_families(NETNS) {
+                eprintln!("no seed draws faults of the kind `{family}` on this machine: see `labrys doctor`");
+            }
+        }
     }
 }
 
