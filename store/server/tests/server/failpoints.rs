@@ -89,7 +89,9 @@ fn a_node_ends_at_its_failpoint_and_keeps_what_it_acknowledged() {
                 let mut node = node(&address, directory.path());
                 let value = format!("{round} {action}");
                 client(&address).put("acknowledged", value.clone(), PATIENCE).await.unwrap();
-                set(&address, point, action, None).await;
+                // It may end at the failpoint before it has answered. Its exit code says whether it got the order.
+                let order = FailpointCommand::Set { point, action, times: None };
+                let _ = StatusClient::new(&address).unwrap().failpoints(order, PATIENCE).await;
                 let deadline = std::time::Instant::now() + PATIENCE;
                 let status = loop {
                     if let Some(status) = node.child.try_wait().unwrap() {
