@@ -167,7 +167,8 @@ fn size(rng: &mut Rng) -> Size {
 /// A search that needs more for so few transactions has gone astray.
 const MEMORY_LIMIT_BYTES: usize = 16 << 20;
 
-/// How many of so many histories of a store violate the level that is asked for. None may, if the store keeps to that level. Each is decided.
+/// How many of so many histories of a store violate the level that is asked for. None may, if the store keeps to that level. Each is decided,
+/// except for `cursor-stability`, which has no decider.
 fn violations(store: Store, data: DataModel, asked: &str, number: u64) -> u64 {
     let isolation = Isolation { level: level(asked), ..Isolation::of(data) };
     let mut invalid = 0;
