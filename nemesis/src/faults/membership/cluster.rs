@@ -94,13 +94,14 @@ impl<'a> Cluster<'a> {
     ) -> Done {
         let mut missing = String::new();
         let settled = self.patience.wait_for(|| {
-            let leaders = self.leaders();
+            let lists = self.lists();
+            let leaders = self.leaders(&lists);
             let Some((leader, members)) = leaders.first() else {
                 NO_LEADER.clone_into(&mut missing);
                 return Ok::<_, Problem>(None);
             };
             self.said.borrow_mut().push(members.clone());
-            let step = steps::next(members, &self.seen(members, wanted));
+            let step = steps::next(members, &self.seen(members, wanted)).unless_newer(members, &lists);
             missing = step.missing();
             let taken = match &step {
                 Step::Settled => return Ok(Some(())),
@@ -141,7 +142,7 @@ impl<'a> Cluster<'a> {
     /// Has the fault's node lead, or another one if it does already.
     pub fn transfer(&self) -> Result<Effect, Problem> {
         let pending = |detail: &str| Ok(Effect::MembershipPending { detail: detail.to_owned() });
-        let leaders = self.leaders();
+        let leaders = self.leaders(&self.lists());
         let mut leading: BTreeSet<String> = leaders.iter().map(|(leader, _)| leader.clone()).collect();
         let Some((from, members)) = leaders.into_iter().next() else { return pending(NO_LEADER) };
         let target = members.member_at(&self.commands(self.node.name)?.address);
@@ -153,7 +154,7 @@ impl<'a> Cluster<'a> {
         let transferred = run_on(self.node.engine, &from, &line);
         // Whatever the command said: who leads now and did not? The old leader may not have heard of it yet, nor one before him.
         let seen_leader = || {
-            let leaders = self.leaders().into_iter().map(|(leader, _)| leader).collect();
+            let leaders = self.leaders(&self.lists()).into_iter().map(|(leader, _)| leader).collect();
             Ok::<_, Problem>(steps::new_among(&mut leading, leaders))
         };
         match (self.patience.wait_for(seen_leader)?, transferred) {
@@ -163,20 +164,24 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// The nodes that say that they lead, with the members that they know: the most credible first.
-    fn leaders(&self) -> Vec<(String, Members)> {
+    /// The members, as each node that answers knows them.
+    fn lists(&self) -> Vec<Members> {
         let (engine, fault) = (self.node.engine, self.node.fault);
         let list = |name: &str, commands: &MembershipCommands| {
-            let members: Members = serde_json::from_str(&ask((engine, fault), name, &commands.list)?).ok()?;
-            // A node may answer with what its leader told it.
-            (members.leader == Some(members.node)).then_some(members)
+            serde_json::from_str(&ask((engine, fault), name, &commands.list)?).ok()
         };
-        let said: Vec<Members> = std::thread::scope(|threads| {
+        std::thread::scope(|threads| {
             let asked = self.nodes.iter().map(|(name, commands)| threads.spawn(move || list(name, commands)));
             let asked: Vec<_> = asked.collect();
             asked.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
-        });
-        let named = said.into_iter().filter_map(|members| Some((self.name_of(&members)?, members)));
+        })
+    }
+
+    /// The nodes that say that they lead, with the members that they know: the most credible first.
+    fn leaders(&self, lists: &[Members]) -> Vec<(String, Members)> {
+        // A node may answer with what its leader told it.
+        let of_leaders = lists.iter().filter(|members| members.leader == Some(members.node));
+        let named = of_leaders.filter_map(|members| Some((self.name_of(members)?, members.clone())));
         let mut leaders: Vec<(String, Members)> = named.collect();
         leaders.sort_by_key(|(_, members)| Reverse((members.committed, members.index)));
         let mut seen = BTreeSet::new();

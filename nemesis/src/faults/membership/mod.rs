@@ -14,7 +14,7 @@
 //! would leave fewer voters than a majority of all nodes, together with those that are under way, is not applied at all.
 //!
 //! Every node is asked about itself, on its own machine, which no partition of the nodes prevents. What is believed: the newest
-//! committed list of a node that leads.
+//! committed list of a node that leads. A change is over only when none of its members has a newer list.
 
 mod cluster;
 mod steps;

@@ -30,7 +30,7 @@ pub(super) struct Members {
     pub last_id: u64,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Member {
     pub id: u64,
     pub address: String,
@@ -74,6 +74,22 @@ pub(super) enum Step {
 }
 
 impl Step {
+    /// The same, but nothing is settled while one of the members of `believed` has a newer list. That change may be committed yet: `believed` may
+    /// be the list of a leader that was deposed, and does not know it. Other nodes do not count: no leader will correct their lists.
+    pub fn unless_newer(self, believed: &Members, lists: &[Members]) -> Step {
+        let is_of_member = |list: &&Members| believed.members.iter().any(|member| member.id == list.node);
+        // A snapshot can give the same list a higher index.
+        let is_newer = |list: &&Members| list.index > believed.index && list.members != believed.members;
+        match lists.iter().filter(is_of_member).find(is_newer) {
+            Some(newer) if self == Step::Settled => Step::in_progress(newer),
+            _ => self,
+        }
+    }
+
+    fn in_progress(members: &Members) -> Step {
+        Step::Wait(format!("a change at index {} is in progress", members.index))
+    }
+
     /// What is not yet as it is to be, in words.
     pub fn missing(&self) -> String {
         match self {
@@ -117,7 +133,7 @@ impl Members {
 /// The next step. Those who are to go, go first: who comes back needs the votes of a cluster that works.
 pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
     if members.joint || !members.committed {
-        return Step::Wait(format!("a change at index {} is in progress", members.index));
+        return Step::in_progress(members);
     }
     let mut change = Change::default();
     let mut newcomers = Vec::new();
@@ -228,6 +244,23 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_deposed_leader_settles_nothing_while_the_others_remove_a_member() {
+        let mut old = cluster(3);
+        let mut new = Members { node: 2, leader: None, index: 9, committed: false, ..old.members.clone() };
+        new.members.pop();
+        let step = |old: &Cluster, other: &Members| {
+            next(&old.members, &old.nodes).unless_newer(&old.members, &[old.members.clone(), other.clone()])
+        };
+        assert_eq!(step(&old, &new), Step::in_progress(&new));
+        assert_eq!(step(&old, &Members { index: 1, ..new.clone() }), Step::Settled);
+        assert_eq!(step(&old, &Members { node: 4, ..new.clone() }), Step::Settled, "not a member");
+        assert_eq!(step(&old, &Members { index: 9, ..old.members.clone() }), Step::Settled, "a snapshot");
+        // Changes are still asked for: a correct cluster refuses those that are not safe.
+        old.want("n2", Standing::Out);
+        assert!(matches!(step(&old, &new), Step::Change(_)));
     }
 
     #[test]
