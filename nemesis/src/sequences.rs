@@ -132,7 +132,8 @@ pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<Part> {
 }
 
 /// A minority loses power and falls behind; the others follow in the middle of slow syncs. The smallest majority that has all of the first ones
-/// comes back early. So what was acknowledged must be on the disk of the one or two others in it.
+/// comes back early. So what was acknowledged must be on the disk of the one or two others in it. Mostly only their disks are slow: whether they
+/// lead or follow, they are then the last to sync.
 pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
     let Window { node_count, duration_ms } = window;
     let nodes = some_numbers(rng, node_count..=node_count, node_count);
@@ -140,7 +141,7 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
     let (first, next) = majority.split_at((node_count - 1) / 2);
     let (all_down_ms, back_ms) = (duration_ms * 3 / 8, duration_ms.div_ceil(2));
     let loss = [PowerLoss::Everything, PowerLoss::Torn, PowerLoss::Reordered][rng.random_range(0..3)];
-    let target = if rng.random() { Target::Leader } else { Target::All };
+    let target = if rng.random_ratio(1, 4) { Target::All } else { Target::Numbers(next.to_vec()) };
     let slow = Fault::Disk { target, fault: DiskFault::SlowSyncMs((duration_ms / 40).clamp(5, 300)) };
     let cuts = [(first, 0, back_ms), (next, all_down_ms, back_ms), (last, all_down_ms, duration_ms)];
     let cuts = cuts.into_iter().filter(|(nodes, ..)| !nodes.is_empty()).map(|(nodes, from_ms, until_ms)| {
@@ -300,6 +301,9 @@ mod tests {
             let minority = (node_count - 1) / 2;
             prop_assert_eq!([first.len(), all.len(), last.len()], [minority, node_count, minority]);
             prop_assert!(first.iter().all(|node| !last.contains(node)), "{parts:?}");
+            let between: Vec<usize> = all.into_iter().filter(|node| !first.contains(node) && !last.contains(node)).collect();
+            let slow = parts[0].fault.target();
+            prop_assert!(slow == Some(&Target::All) || slow == Some(&Target::Numbers(between)), "{parts:?}");
         }
 
         #[test]

@@ -61,7 +61,7 @@ pub(super) const KINDS: &[Row] = &[
     }),
     Row::sequence(
         "power-cut-staggered",
-        "a minority loses power, then all during slow syncs; the first ones are back first",
+        "a minority loses power, then all while syncs are slow; the first ones are back first",
         sequences::staggered_power_cut,
     ),
 ];
