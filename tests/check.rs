@@ -164,6 +164,13 @@ fn cases() -> Vec<Case> {
         ),
         ("recorded.jsonl", recorded.to_owned(), "", 0, "held 5 before the first operation"),
         ("old-accounts.edn", edn(old_accounts), "", 0, "held {:x 5, :y 6} before the first operation"),
+        (
+            "twice.edn",
+            edn("0 txn [[:append :x 1]]; 1 txn [[:append :x 1]]"),
+            "--consistency snapshot-isolation",
+            254,
+            "has 1, which event 0 writes too",
+        ),
         ("no-txn.edn", stale("0", "1"), "--consistency serializable", 254, "needs transactions"),
         (
             "causal.edn",

@@ -127,7 +127,11 @@ impl Question {
         let is_other_level = isolation.is_some() && asked.guarantee().is_some() && asked.level().is_none();
         let has_checker = isolation.is_some() || (sessions.is_some() && asked.assume.is_none());
         if is_other_level || (has_options && !has_checker) {
-            bail!("{} {}", asked.options().join(" "), why_not(&model, are_transactions, is_other_level));
+            bail!(
+                "{} {}",
+                asked.options().join(" "),
+                why_not(history, &model, are_transactions, is_other_level)
+            );
         }
         Ok(Question {
             model,
@@ -506,7 +510,7 @@ fn model_for(
 }
 
 /// Why a level cannot be checked with this model, and what can be.
-fn why_not(model: &str, are_transactions: bool, is_other_level: bool) -> String {
+fn why_not(history: &History, model: &str, are_transactions: bool, is_other_level: bool) -> String {
     let guarantees = Guarantee::ALL.map(Guarantee::name).join(", ");
     let registers = Sessions::MODELS.join(", ");
     match (are_transactions, has_levels(model, false)) {
@@ -514,7 +518,10 @@ fn why_not(model: &str, are_transactions: bool, is_other_level: bool) -> String 
             "is for single reads and writes, and these are transactions. Use a level of docs/transactions.md"
                 .to_owned()
         }
-        (true, _) => "needs transactions that write each value once".to_owned(),
+        (true, _) => match DataModel::obstacle(history) {
+            Some(error) => format!("cannot be checked: {error}"),
+            None => "needs transactions that write each value once".to_owned(),
+        },
         (_, true) => format!(
             "needs transactions, and these are single reads and writes. Use --consistency with one of {guarantees}, linearizable"
         ),

@@ -58,6 +58,7 @@ use rw_register::Registers;
 use crate::budget::{Account, Budget, Exhausted, Meter};
 use crate::check::{CheckError, Checker, Context};
 use crate::linearizable::Initial;
+use crate::model::ModelError;
 use crate::models::{ModelChoiceError, wrong_initial};
 use crate::verdict::CheckVerdict;
 
@@ -115,6 +116,18 @@ impl DataModel {
             read.all(|transactions| transactions.is_ok())
         };
         among.iter().copied().find(is_meant).filter(|_| !groups.is_empty())
+    }
+
+    /// Why the transactions of a history are of neither: as those on lists if they append, else as those on registers.
+    #[must_use]
+    pub fn obstacle(history: &History) -> Option<ModelError> {
+        let is_append = |step| matches!(DataModel::ListAppend.parts(step), Some((Action::Write, ..)));
+        history.by_key().into_iter().find_map(|(_, operations)| {
+            let mut steps =
+                operations.iter().filter_map(|operation| operation.value().as_sequence()).flatten();
+            let data = if steps.any(is_append) { DataModel::ListAppend } else { DataModel::RwRegister };
+            Transactions::read_steps(data, operations, &Initial::NotSaid).err()
+        })
     }
 
     /// What a micro-operation does, to which key, and the value that it has.
