@@ -75,6 +75,7 @@ fn the_doctor_reports_iptables_as_missing_if_any_program_of_a_partition_fails() 
 #[test]
 fn seeds_draw_network_faults_where_the_doctor_finds_what_they_need_and_say_so_if_not() {
     const LEFT_OUT: &str = "no seed draws faults of the kind `network`";
+    let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let diagnosis = run(directory.path(), "doctor --json").expect_code(0).json();
     let probes = diagnosis["probes"].as_array().unwrap();

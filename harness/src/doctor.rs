@@ -381,12 +381,14 @@ pub fn missing_families(testbed: &str) -> Vec<Family> {
 static TAKES_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
     let rule =
         "iptables -w -t mangle -A OUTPUT -m length --length 1 -m statistic --mode random --probability 0.5";
-    let script = format!("{rule} -j NFQUEUE && {rule} -j TEE --gateway {UNUSED_ADDRESS}");
+    // A `/run` of its own, as runs have: the lock of iptables-legacy in that of the machine is only for root.
+    let script =
+        format!("mount -t tmpfs tmpfs /run; {rule} -j NFQUEUE && {rule} -j TEE --gateway {UNUSED_ADDRESS}");
     let succeeds = |namespaces| {
         run("unshare", &[namespaces, "sh", "-c", &script]).is_ok_and(|output| output.status.success())
     };
     // As root, or else in a user namespace.
-    succeeds("-n") || succeeds("-rn")
+    succeeds("-mn") || succeeds("-rmn")
 });
 
 #[cfg(test)]

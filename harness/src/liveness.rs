@@ -31,9 +31,12 @@ pub(crate) async fn liveness(
         let leader = newest_leader(signals)?;
         config.node_names().into_iter().find(|node| (*node == leader) == is_of_leader)
     });
-    let node = node
-        .await
-        .context("--inbound-cut: no node says that it leads, and in which term. Remove the option")?;
+    let node = tokio::select! {
+        node = node => node,
+        () = stop.given() => return Ok(None),
+    };
+    let node =
+        node.context("--inbound-cut: no node says that it leads, and in which term. Remove the option")?;
     // With a plain cut, TCP would soon stop the node from sending, too.
     let fault = Fault::partition(PartitionShape::InboundData(Target::Named(vec![node.clone()])));
     let faults = faults.context("--inbound-cut: this testbed has no faults. Remove the option")?;
