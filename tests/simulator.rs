@@ -55,6 +55,16 @@ fn what_a_seed_draws_is_printed_and_the_recorded_file_has_all_of_it() {
 }
 
 #[test]
+fn clients_see_a_lease_end_early_under_the_faults_that_seeds_draw() {
+    let directory = tempfile::tempdir().unwrap();
+    let leases = "sim --workload lease --checks black-box --seed 1 --seeds 5 --out runs";
+    run(directory.path(), leases).expect_code(0);
+    let defective = run(directory.path(), &format!("{leases} --defect lease-revoked-by-old-leader"));
+    let printed = defective.expect_code(INVALID).stdout;
+    assert!(printed.contains("INVALID leases-last"), "{printed}");
+}
+
+#[test]
 fn the_options_beside_the_report_repeat_each_of_many_seeds() {
     let directory = tempfile::tempdir().unwrap();
     let run = |arguments: &str| {

@@ -195,7 +195,7 @@ options! {
     /// --failover-time to ten times as long
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     nemesis_interval: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(5);
-    /// About how long the system takes to choose a new leader. With --nemesis-interval 0s, faults have times around it
+    /// About how long the system takes to choose a new leader. With --nemesis-interval 0s, faults have times around it. Leases are shorter if it is short
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     failover_time: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
     /// Length of the fault-free periods, in which the cluster can recover. 0s: no such periods. Unset: one --nemesis-interval; if that is
@@ -392,13 +392,15 @@ impl TestConfig {
 
     pub fn workload_options(&self) -> WorkloadOptions {
         let usual = WorkloadOptions::default();
+        let milliseconds = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         WorkloadOptions {
             concurrency: self.threads(),
             rate_per_second: (self.rate > 0.0).then_some(self.rate),
             key_count: self.key_count,
             ops_per_key: self.ops_per_key,
             values: if self.unique_values { WrittenValues::Unique } else { usual.values },
-            time_limit_ms: u64::try_from(self.time_limit.as_millis()).unwrap_or(u64::MAX),
+            time_limit_ms: milliseconds(self.time_limit),
+            failover_ms: milliseconds(self.failover_time),
             seed: self.seed.fork("workload"),
             ..usual
         }

@@ -1,6 +1,6 @@
 //! The `lease` workload: keys that last as long as the lease that they were put with.
 //!
-//! Groups of threads, each on a key of its own. A key has one life: a lease is granted, with a time to live of one to three seconds; the key is
+//! Groups of threads, each on a key of its own. A key has one life: a lease is granted, with a time to live of one to three seconds at most; the key is
 //! put with it; the lease is kept alive for a while, three times in its time to live; then it is revoked (one in four) or left
 //! alone. All the while the key is read, some twenty times a second, and a few times more when it is gone. Then the group goes on to
 //! the next key. How long a lease is kept alive is drawn per key: not at all (one in four), or for up to twenty seconds, so that
@@ -32,13 +32,17 @@ use crate::Op;
 use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek};
 use crate::register::read;
 
-pub(crate) const NAME: &str = "lease";
+/// The name of the workload.
+pub const NAME: &str = "lease";
 /// The error of an operation with a lease that has ended, or never was.
 pub const LEASE_UNKNOWN: &str = "lease-unknown";
 
 const MILLISECOND_NS: u64 = 1_000_000;
-/// Times to live are between these, in milliseconds.
-const TTL_MS: (u64, u64) = (1_000, 3_000);
+/// Times to live are between one and three times this, in times that the system needs to choose a new leader. So the next leader can renew a
+/// lease in time, and a fault of the old one can still outlast it.
+const SHORTEST_TTL_FAILOVERS: u64 = 3;
+/// Bounds for the shortest time to live, in milliseconds. With longer ones, a run would see few leases end.
+const SHORTEST_TTL_MS: (u64, u64) = (100, 1_000);
 /// The longest time for which a lease is kept alive.
 const LONGEST_KEPT_MS: u64 = 20_000;
 /// Between two reads of a key.
@@ -90,7 +94,9 @@ pub fn granted(lease: u64, ttl_ms: u64) -> Value {
 }
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
-    options.key_by_key(NAME, |_, seed| Life::new(seed).boxed(), |_| read())
+    let shortest_ttl_ms = options.failover_ms.saturating_mul(SHORTEST_TTL_FAILOVERS);
+    let shortest_ttl_ms = shortest_ttl_ms.clamp(SHORTEST_TTL_MS.0, SHORTEST_TTL_MS.1);
+    options.key_by_key(NAME, move |_, seed| Life::new(seed, shortest_ttl_ms).boxed(), |_| read())
 }
 
 /// What the keeper of a lease does next.
@@ -129,9 +135,9 @@ struct Life {
 }
 
 impl Life {
-    fn new(seed: Seed) -> Life {
+    fn new(seed: Seed, shortest_ttl_ms: u64) -> Life {
         let mut rng = seed.rng();
-        let ttl_ms = rng.random_range(TTL_MS.0..=TTL_MS.1);
+        let ttl_ms = rng.random_range(shortest_ttl_ms..=3 * shortest_ttl_ms);
         let kept_ms = if rng.random_range(0..4) == 0 { 0 } else { rng.random_range(1..=LONGEST_KEPT_MS) };
         let is_revoked = rng.random_range(0..4) == 0;
         Life {

@@ -179,6 +179,8 @@ pub struct WorkloadOptions {
     pub compare_and_set: bool,
     /// No operation is invoked later than so long after the first.
     pub time_limit_ms: u64,
+    /// About how long the system needs to choose a new leader.
+    pub failover_ms: u64,
     /// The seed of the run.
     pub seed: Seed,
 }
@@ -194,6 +196,7 @@ impl Default for WorkloadOptions {
             values: WrittenValues::Below(5),
             compare_and_set: true,
             time_limit_ms: 30_000,
+            failover_ms: 1_000,
             seed: Seed(0),
         }
     }

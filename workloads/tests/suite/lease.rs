@@ -58,6 +58,16 @@ fn a_key_has_one_lease_one_value_and_is_kept_alive_three_times_in_its_time() {
 }
 
 #[test]
+fn leases_are_shorter_on_a_system_that_chooses_a_leader_sooner() {
+    for (failover_ms, expected) in [(0, 100..=300), (150, 450..=1_350), (u64::MAX, 1_000..=3_000)] {
+        let simulated = run(&WorkloadOptions { failover_ms, time_limit_ms: 60_000, ..options() });
+        let grants = simulated.invocations().filter(|event| *event.f == *"grant");
+        let ttls_ms: Vec<i64> = grants.filter_map(|event| event.value.as_int()).collect();
+        assert!(ttls_ms.len() > 4 && ttls_ms.iter().all(|ms| expected.contains(ms)), "{ttls_ms:?}");
+    }
+}
+
+#[test]
 fn some_leases_are_revoked_and_others_left_alone_and_all_are_read_in_the_end() {
     let simulated = run(&options());
     let keys = by_key(&simulated.events);

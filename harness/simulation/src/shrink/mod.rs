@@ -151,7 +151,6 @@ fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
         // Without a list, faults would be planned.
         nemesis: if faults.is_empty() { vec!["none".to_owned()] } else { unset.nemesis },
         nemesis_interval: unset.nemesis_interval,
-        failover_time: unset.failover_time,
         outage_budget: unset.outage_budget,
         fault_free: unset.fault_free,
         fault_free_every: unset.fault_free_every,

@@ -16,7 +16,7 @@ use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
 use labrys_nemesis::{DiskKind, Family, FaultKind, Window};
 use labrys_seed::{Rng, Seed};
-use labrys_workloads::{sessions, watch};
+use labrys_workloads::{lease, sessions, watch};
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
@@ -144,7 +144,10 @@ impl<'a> Swarm<'a> {
             consistency: self.consistency(workload.as_deref()),
             concurrency: Some(Concurrency::Threads(threads)),
             key_count: Some(keys),
-            ops_per_key: Some(self.pick("ops-per-key", tables::OPS_PER_KEY)),
+            ops_per_key: Some(match workload.as_deref() {
+                Some(lease::NAME) => tables::OPS_PER_LEASE,
+                _ => self.pick("ops-per-key", tables::OPS_PER_KEY),
+            }),
             unique_values: Some(self.pick("unique-values", tables::UNIQUE_VALUES)),
             rate: Some(self.pick("rate", rates)),
             operation_timeout: Some(self.operation_timeout(failover_time)),
@@ -245,9 +248,9 @@ impl<'a> Swarm<'a> {
     fn inbound_cut(&self, nodes: usize, excluded: &BTreeSet<&str>) -> Option<InboundCut> {
         let is_possible =
             self.description.tolerates_inbound_cuts && nodes > 2 && self.has_family(Family::Network);
-        let mut cuts = vec![InboundCut::Leader, InboundCut::Follower];
-        cuts.retain(|cut| is_possible && !excluded.contains(liveness_check(*cut)));
-        cuts.choose(&mut self.rng("inbound-cut")).copied()
+        let mut cuts = tables::INBOUND_CUTS.to_vec();
+        cuts.retain(|(_, cut)| is_possible && !excluded.contains(liveness_check(*cut)));
+        (!cuts.is_empty()).then(|| self.pick("inbound-cut", &cuts))
     }
 
     fn simulation(&self) -> SimulationOptions {
@@ -261,12 +264,21 @@ impl<'a> Swarm<'a> {
         if workload == Some(watch::NAME) {
             excluded.extend(COMPACTING);
         }
+        let is_possible = |name: &str| self.has_kind(name, nodes) && !excluded.contains(what(name));
+        let has_leases = workload == Some(lease::NAME);
+        if has_leases
+            && self.given.require_effect.is_none()
+            && self.pick("kinds for leases", tables::ONLY_KINDS_FOR_LEASES)
+            && tables::KINDS_FOR_LEASES.iter().all(|name| is_possible(name))
+        {
+            return tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect();
+        }
         let mut offered = Vec::new();
         for &(family, percent, kinds) in tables::KINDS {
+            // After a clock fault, nothing can be said of how long a lease has lasted.
+            let is_useful = !(has_leases && family == Family::Clock) || self.is_required(family);
             let mut kinds = kinds.to_vec();
-            kinds.retain(|(_, name)| {
-                self.has_family(family) && self.has_kind(name, nodes) && !excluded.contains(what(name))
-            });
+            kinds.retain(|(_, name)| is_useful && self.has_family(family) && is_possible(name));
             let is_chosen =
                 self.is_required(family) || self.rng(&format!("with {family}")).random_ratio(percent, 100);
             offered.extend((!kinds.is_empty()).then(|| (is_chosen, self.some_of(family, kinds))));

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use labrys_nemesis::Family;
 
+use crate::config::InboundCut;
+
 /// Numbers of nodes.
 pub const NODES: &[(u32, usize)] = &[(5, 3), (4, 5), (1, 7)];
 
@@ -18,6 +20,9 @@ pub const THREADS_PER_KEY_AND_NODE: &[(u32, usize)] = &[(4, 2), (1, 4)];
 
 /// Numbers of operations on a key before a new key replaces it.
 pub const OPS_PER_KEY: &[(u32, u64)] = &[(1, 50), (2, 200), (1, 500)];
+
+/// The same for the workload `lease`: enough for the whole life of a lease. Else it would be left before it ends.
+pub const OPS_PER_LEASE: u64 = 2_000;
 
 /// Whether each write has a value of its own. With few values, writes without an outcome soon explain whatever is read.
 pub const UNIQUE_VALUES: &[(u32, bool)] = &[(3, true), (1, false)];
@@ -43,6 +48,16 @@ pub const KINDS_PER_FAMILY: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 
 /// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a leader.
 pub const OUTAGE_BUDGET: u8 = 30;
+
+/// Liveness checks. A system passes that of the leader with fewer of its options, so it is possible less often.
+pub const INBOUND_CUTS: &[(u32, InboundCut)] = &[(3, InboundCut::Leader), (1, InboundCut::Follower)];
+
+/// Kinds of faults in most runs of the workload `lease`. They leave a leader with an old view of the leases, and let the clients renew them
+/// elsewhere. Under all families, most leases end in an outage, and nodes that restart forget their view.
+pub const KINDS_FOR_LEASES: &[&str] = &["pause:leader", "partition:leader"];
+
+/// Whether a run of the workload `lease` has just these.
+pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
 
 /// Families of faults that every system must tolerate. Descriptions name further ones.
 pub const FOR_EVERY_SYSTEM: &[Family] = &[Family::Partition, Family::Pause, Family::Kill, Family::Network];

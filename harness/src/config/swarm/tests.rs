@@ -49,11 +49,12 @@ fn a_seed_always_draws_the_same_and_another_one_something_else() {
     }
 }
 
+fn families(config: &TestConfig) -> Vec<Family> {
+    config.fault_kinds().expect("known kinds").iter().filter_map(FaultKind::family).collect()
+}
+
 #[test]
 fn every_row_of_every_table_is_drawn() {
-    let families = |config: &TestConfig| -> Vec<Family> {
-        config.fault_kinds().expect("known kinds").iter().filter_map(FaultKind::family).collect()
-    };
     let real: Vec<Family> = tables::KINDS.iter().map(|(family, ..)| *family).collect();
     assert_eq!(seen("", families), BTreeSet::from_iter(real.iter().copied()));
     let simulated = real.iter().copied().filter(|family| !family.needs_real_nodes());
@@ -171,6 +172,17 @@ fn a_watch_is_not_drawn_together_with_faults_that_drop_old_changes() {
         let drops_changes = config.nemesis.iter().any(|kind| COMPACTING.contains(&what(kind)));
         assert!(config.workload != "watch" || !drops_changes, "{config:?}");
         assert_ne!(resolved("nemesis = ['application']", seed).workload, "watch");
+    }
+}
+
+#[test]
+fn leases_meet_clock_faults_only_if_the_user_requires_them() {
+    let drawn = seen("workload = 'lease'", families);
+    assert!(drawn.contains(&Family::Kill) && !drawn.contains(&Family::Clock), "{drawn:?}");
+    let has_clock = |config: &TestConfig| vec![families(config).contains(&Family::Clock)];
+    for (required, expected) in [("clock", true), ("kill", false)] {
+        let text = format!("workload = 'lease'\nrequire-effect = ['{required}']");
+        assert_eq!(seen(&text, has_clock), BTreeSet::from([expected]), "{text}");
     }
 }
 
