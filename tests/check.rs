@@ -171,6 +171,13 @@ fn cases() -> Vec<Case> {
             254,
             "has 1, which event 0 writes too",
         ),
+        (
+            "fractured-read.edn",
+            edn("0 txn [[:append :x 1] [:append :y 1]]; 1 txn [[:r :x [1]] [:r :y []]]"),
+            "",
+            1,
+            "or monotonic-snapshot-read or strong-",
+        ),
         ("no-txn.edn", stale("0", "1"), "--consistency serializable", 254, "needs transactions"),
         (
             "causal.edn",

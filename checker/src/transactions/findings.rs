@@ -133,7 +133,11 @@ impl Findings {
     fn reason(&self, level: Level, violated: Levels) -> String {
         let names: Vec<String> = self.cases.iter().map(|(anomaly, _)| anomaly.to_string()).collect();
         let weakest = violated.weakest().names().join(" and ");
-        let left = level.included().without(violated).without(self.undecided).strongest().names();
+        let mut left = level.included().without(violated).without(self.undecided).strongest().names();
+        // The lattice is Elle's, which lacks this; the decider has the source.
+        if violated.contains(Level::of_table("consistent-view")) {
+            left.retain(|name| *name != "parallel-snapshot-isolation");
+        }
         let left = match left.as_slice() {
             [] => String::new(),
             names => format!(" Such anomalies do not always violate {}.", names.join(" or ")),

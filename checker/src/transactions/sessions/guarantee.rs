@@ -16,7 +16,7 @@ use super::super::seen::Kept;
 /// What every client may rely on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guarantee {
-    /// A process reads no older value than before.
+    /// A process never returns to a value that it has seen replaced. The order of the writes may be any one.
     MonotonicReads,
     /// A process reads its own last write or a later one.
     ReadYourWrites,
@@ -67,7 +67,7 @@ impl Guarantee {
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {
-            Guarantee::MonotonicReads => "a process reads no older value than before",
+            Guarantee::MonotonicReads => "a process never returns to a value that it has seen replaced",
             Guarantee::ReadYourWrites => "a process reads its own last write or a later one",
             Guarantee::MonotonicWrites => {
                 "monotonic-reads; a write shows with the earlier writes of its process"
