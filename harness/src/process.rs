@@ -51,9 +51,11 @@ pub(crate) fn state_and_start(pid: i32) -> Option<(char, u64)> {
 /// Whether threads of a process, besides its first one, are still there. Of a dying process the first one can be a zombie already, while
 /// others give back its memory and, after that, its files and ports: with a gigabyte that takes most of a second.
 pub(crate) fn has_other_threads(pid: i32) -> bool {
-    let first = pid.to_string();
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task"));
-    threads.is_ok_and(|threads| threads.flatten().any(|thread| thread.file_name().to_str() != Some(&first)))
+    // Their number, not `/proc/PID/task`: that list can end early when a thread ends while it is read.
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    stat_field(&stat, THREADS)
+        .and_then(|threads| threads.parse::<u32>().ok())
+        .is_some_and(|threads| threads > 1)
 }
 
 /// The numbers of all processes, in ascending order.
@@ -110,6 +112,7 @@ pub(crate) fn system_signal(signal: Signal) -> rustix::process::Signal {
 /// Numbers of fields as in proc(5), from 1.
 const STATE: usize = 3;
 const PARENT: usize = 4;
+const THREADS: usize = 20;
 const START_TIME: usize = 22;
 
 /// A field from the third on. The second is the program's name in brackets, which may itself contain blanks and brackets.
