@@ -70,11 +70,21 @@ pub(crate) fn take_command<T: DeserializeOwned>(file: &Path) -> Result<Option<T>
 /// Answers a command, as a whole.
 pub(crate) fn answer<T: Serialize>(command_file: &Path, answer: &T) -> Result<(), FileError> {
     let file = answer_file(command_file);
-    let draft = beside(&file, ".draft");
+    let draft = draft_of_answer(command_file);
     let text = serde_json::to_vec(answer).map_err(std::io::Error::from);
     let written =
         text.and_then(|text| std::fs::write(&draft, text)).and_then(|()| std::fs::rename(&draft, &file));
     written.map_err(|error| FileError::new(&file, error))
+}
+
+/// Removes the answer of a process that has ended, also one that it was still writing.
+pub(crate) fn remove_answer(host: &dyn Host, command_file: &Path) -> Result<(), HostError> {
+    remove(host, &draft_of_answer(command_file))?;
+    remove(host, &answer_file(command_file))
+}
+
+fn draft_of_answer(command_file: &Path) -> PathBuf {
+    beside(&answer_file(command_file), ".draft")
 }
 
 pub(crate) fn answer_file(command_file: &Path) -> PathBuf {

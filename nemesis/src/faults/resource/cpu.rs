@@ -17,7 +17,7 @@ use crate::cpu_limiter::{CpuLimitAnswer, CpuLimitCommand};
 use crate::evidence::{Effect, Limit, LimitMechanism};
 use crate::faults::injector::{Done, Injector, Node, Problem};
 use crate::faults::pause::is_paused;
-use crate::files::{answer_file, read_json, remove, replace, start_process};
+use crate::files::{answer_file, read_json, remove, remove_answer, replace, start_process};
 use crate::host::{ProcessIdentity, ProcessState};
 
 pub(super) struct Cpu;
@@ -181,7 +181,7 @@ impl<'a> CpuLimiter<'a> {
         let patience = self.node.engine.patience;
         let ended = patience.wait_for(|| Ok::<_, Problem>(self.living()?.is_none().then_some(())))?;
         ended.ok_or("the process that stops it has not ended")?;
-        Ok(remove(self.node.host, &answer_file(&self.file))?)
+        Ok(remove_answer(self.node.host, &self.file)?)
     }
 
     /// Its last answer, if it lives.
