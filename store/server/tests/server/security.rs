@@ -168,9 +168,9 @@ fn with_tls_and_a_token_only_who_has_both_gets_in() {
         (misled, "the CA in --tls-ca has not signed the certificate"),
     ] {
         let deadline = Instant::now() + PATIENCE;
-        // A connection that the other side closes may be gone before its last word is read.
-        loop {
-            let refused = nodes.ctl(&files, "1000", &["put", "stolen", "1"]);
+        // A connection that the other side closes may be gone before its last word is read. A command shows only its last attempt, so most are short.
+        for timeout_ms in ["1000"].into_iter().chain(["20", "20", "20", "20", "100"].into_iter().cycle()) {
+            let refused = nodes.ctl(&files, timeout_ms, &["put", "stolen", "1"]);
             let text = String::from_utf8(refused.stderr).unwrap();
             assert!(!refused.status.success() && !text.contains("quick"), "{expected}: {text}");
             if text.contains(expected) {
