@@ -53,7 +53,7 @@ pub const OUTAGE_BUDGET: u8 = 30;
 pub const INBOUND_CUTS: &[(u32, InboundCut)] = &[(3, InboundCut::Leader), (1, InboundCut::Follower)];
 
 /// Kinds of faults in most runs of the workload `lease`. They leave a leader with an old view of the leases, and let the clients renew them
-/// elsewhere. Under all families, most leases end in an outage, and nodes that restart forget their view.
+/// elsewhere. With more kinds, a lease that ends early showed less often in the simulator.
 pub const KINDS_FOR_LEASES: &[&str] = &["pause:leader", "partition:leader"];
 
 /// Whether a run of the workload `lease` has just these.
