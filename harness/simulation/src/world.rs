@@ -18,7 +18,7 @@ use labrys_store::client::AttemptError;
 use labrys_store::client::logic::{Attempt, ClientOptions, Reply, RequestId, Success};
 use labrys_store::disk::SimulatedDisk;
 use labrys_store::raft::{Config, Message, NodeId, Role, Status, Term};
-use labrys_store::server::{ReplicaInput, ReplicaOutput, ServerOptions, SnapshotEvent};
+use labrys_store::server::{ReplicaInput, ReplicaOutput, ServerOptions, SnapshotEvent, SnapshotJob};
 use labrys_workloads::generator::{Thread, Threads};
 use rand::Rng as _;
 
@@ -358,6 +358,15 @@ impl World {
                 process.compact_up_to = process.compact_up_to.max(up_to);
             }
             ReplicaOutput::Snapshot(job) => {
+                if let SnapshotJob::Receive { snapshot, .. } = &job
+                    && process
+                        .replica
+                        .raft()
+                        .term_at(snapshot.index())
+                        .is_some_and(|term| term != snapshot.term())
+                {
+                    self.oracles.durability.snapshot_conflicts(node, snapshot.index());
+                }
                 process.jobs.push_back(job);
                 if process.jobs.len() == 1 {
                     self.plan_work(node, life);
@@ -474,9 +483,7 @@ impl World {
                 let again = !process.jobs.is_empty();
                 if let Some(event) = event {
                     if let SnapshotEvent::Taken(snapshot) | SnapshotEvent::Received(snapshot, _) = &event {
-                        let logged = process.replica.raft().term_at(snapshot.index());
-                        let is_conflicting = logged.is_some_and(|term| term != snapshot.term());
-                        self.oracles.durability.snapshot_durable(node, snapshot.index(), is_conflicting);
+                        self.oracles.durability.snapshot_durable(node, snapshot.index());
                     }
                     self.put_in(node, ReplicaInput::Snapshot(event));
                 }

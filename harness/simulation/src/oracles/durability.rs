@@ -24,6 +24,8 @@ struct Disk {
     begins_after: u64,
     /// The newest snapshot.
     snapshot: u64,
+    /// The snapshots that were sent to this process while its log had an entry of another term at their place, until the log is emptied.
+    conflicting: BTreeSet<u64>,
     waiting: VecDeque<Written>,
 }
 
@@ -37,7 +39,8 @@ struct Written {
 
 impl Disk {
     /// What is missing from a process that was started with this disk.
-    fn missing_from(&self, name: usize, hard_state: HardState, last: LogIndex) -> Option<String> {
+    fn missing_from(&self, name: usize, now: &Disk) -> Option<String> {
+        let (hard_state, last) = (now.hard_state, now.last_index);
         let HardState { term, voted_for } = self.hard_state;
         if hard_state.term < term {
             let found = hard_state.term;
@@ -52,8 +55,9 @@ impl Disk {
         }
         // A cut that was on its way may have been made.
         let cuts = self.waiting.iter().filter_map(|written| written.last_index);
-        let least = cuts.fold(self.last_index, u64::min);
-        (last.0 < least).then(|| {
+        let replaced = self.conflicting.get(&now.snapshot).copied();
+        let least = cuts.chain(replaced).fold(self.last_index, u64::min);
+        (last < least).then(|| {
             format!("n{name} starts again with entries up to {last}, and had those up to {least} on disk")
         })
     }
@@ -67,10 +71,10 @@ impl Durability {
             last_index: status.last_index.0,
             begins_after: status.snapshot.0,
             snapshot: status.snapshot.0,
-            waiting: VecDeque::new(),
+            ..Disk::default()
         };
         let before = self.disks.insert(node, disk).filter(|_| !self.corrupted.contains(&node))?;
-        before.missing_from(node + 1, replica.raft().hard_state(), status.last_index)
+        before.missing_from(node + 1, &self.disks[&node])
     }
 
     /// A node's disk has lost something by itself.
@@ -83,15 +87,15 @@ impl Durability {
         self.disks.remove(&node);
     }
 
-    /// `is_conflicting`: the log has an entry of another term there. The snapshot then replaces the whole log (Raft paper, figure 13, step 7),
-    /// also if the process ends before it has emptied the log.
-    pub fn snapshot_durable(&mut self, node: usize, index: LogIndex, is_conflicting: bool) {
+    /// A node receives a snapshot, and its log has an entry of another term there. The snapshot replaces the whole log (Raft paper, figure 13,
+    /// step 7) as soon as it is on the disk, also if the process ends before it learns of that.
+    pub fn snapshot_conflicts(&mut self, node: usize, index: LogIndex) {
+        self.disks.entry(node).or_default().conflicting.insert(index.0);
+    }
+
+    pub fn snapshot_durable(&mut self, node: usize, index: LogIndex) {
         let disk = self.disks.entry(node).or_default();
         disk.snapshot = disk.snapshot.max(index.0);
-        if is_conflicting {
-            let waiting = disk.waiting.iter_mut().filter_map(|written| written.last_index.as_mut());
-            waiting.chain([&mut disk.last_index]).for_each(|last| *last = index.0.min(*last));
-        }
     }
 
     /// A leader has committed up to here, further than any other before: whether a majority has that on disk, of the members `before` the step or
@@ -141,6 +145,7 @@ impl Durability {
             disk.hard_state = written.hard_state.unwrap_or(disk.hard_state);
             disk.last_index = written.last_index.unwrap_or(disk.last_index);
             disk.begins_after = written.begins_after.unwrap_or(disk.begins_after);
+            disk.conflicting.retain(|index| *index > disk.begins_after);
         }
     }
 
@@ -177,13 +182,26 @@ mod tests {
 
     #[test]
     fn only_a_conflicting_snapshot_replaces_the_entries_after_it() {
-        let is_missing = |is_conflicting: bool, last: u64| {
+        let is_missing = |conflicting: u64, snapshot: u64, last_index: u64| {
             let mut oracle = Durability::default();
             oracle.disks.insert(0, Disk { last_index: 390, ..Disk::default() });
-            oracle.snapshot_durable(0, LogIndex(387), is_conflicting);
-            oracle.disks[&0].missing_from(1, HardState::default(), LogIndex(last)).is_some()
+            oracle.snapshot_conflicts(0, LogIndex(conflicting));
+            oracle.disks[&0].missing_from(1, &Disk { snapshot, last_index, ..Disk::default() }).is_some()
         };
-        assert!(is_missing(false, 387) && !is_missing(false, 390));
-        assert!(is_missing(true, 386) && !is_missing(true, 387));
+        assert!(is_missing(300, 387, 387) && !is_missing(300, 387, 390));
+        assert!(is_missing(387, 387, 386) && !is_missing(387, 387, 387));
+        assert!(is_missing(387, 300, 387), "the snapshot has not reached the disk");
+    }
+
+    #[test]
+    fn entries_after_a_conflicting_snapshot_must_be_kept_once_the_log_is_emptied() {
+        let mut oracle = Durability::default();
+        oracle.snapshot_conflicts(0, LogIndex(387));
+        let sequence = Sequence(1);
+        let written = Written { sequence, hard_state: None, last_index: Some(500), begins_after: Some(387) };
+        oracle.disks.entry(0).or_default().waiting.push_back(written);
+        oracle.durable(0, sequence);
+        let restarted = Disk { snapshot: 387, last_index: 387, ..Disk::default() };
+        assert!(oracle.disks[&0].missing_from(1, &restarted).is_some());
     }
 }
