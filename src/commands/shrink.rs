@@ -91,7 +91,13 @@ pub fn run(arguments: &Arguments) -> Outcome {
         config = reproduced.failed.into_iter().next().map_or(config, |(failed, _)| failed);
     }
     let limits = Limits { runs: arguments.runs, seeds: arguments.seeds_per_step };
-    let mut report = |size: &Size, runs: u64| eprintln!("run {runs}: {}", size.in_words());
+    // A step that leaves an option out has the same size as the one before.
+    let mut printed = String::new();
+    let mut report = |size: &Size, runs: u64| {
+        if std::mem::replace(&mut printed, size.in_words()) != printed {
+            eprintln!("run {runs}: {printed}");
+        }
+    };
     let Some(shrunk) = shrink(&config, property, limits, &mut report).map_err(failure)? else {
         let what = property.map_or_else(|| "fail".to_owned(), |property| format!("violate {property}"));
         eprintln!("labrys: nothing to shrink: the run does not {what} in the simulator");
@@ -155,6 +161,7 @@ fn written(arguments: &Arguments, shrunk: &Shrunk, again: &Reproduction, wall_s:
     );
     let failed = again.failed.len();
     eprintln!("the same faults with other seeds: {failed} of {} runs fail in the same way", again.runs);
+    eprintln!("repeat  labrys test {}", file.display());
     if arguments.json {
         print_json(&json!({
             "schema": 1,
