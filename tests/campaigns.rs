@@ -66,13 +66,14 @@ fn expect_effects(run: &Path) {
 }
 
 #[test]
-fn the_liveness_check_passes_on_a_correct_store_and_fails_without_check_quorum_or_pre_vote() {
+fn the_liveness_check_passes_on_a_correct_store_and_fails_with_a_defect_for_each_kind_of_node() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
     for (options, defect, failure) in [
         ("--inbound-cut leader", "no-check-quorum", "did not replace it"),
         ("--inbound-cut follower --option check-quorum=false", "no-prevote-livelock", "no stable leader"),
+        ("--inbound-cut removed --option pre-vote=false", "removed-node-disrupts", "no stable leader"),
     ] {
         let test =
             format!("{USUAL_TEST} --nodes 3 --time-limit 1s --nemesis none --failover-time 300ms {options}");

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use labrys_history::Value;
-use labrys_nemesis::{Fault, PartitionShape, Target};
+use labrys_nemesis::{Effect, Fault, MembershipChange, PartitionShape, Target};
 
 use crate::config::{InboundCut, TestConfig};
 use crate::faults::FaultDriver;
@@ -38,9 +38,16 @@ pub(crate) async fn liveness(
     let node =
         node.context("--inbound-cut: no node says that it leads, and in which term. Remove the option")?;
     // With a plain cut, TCP would soon stop the node from sending, too.
-    let fault = Fault::partition(PartitionShape::InboundData(Target::Named(vec![node.clone()])));
+    let target = Target::Named(vec![node.clone()]);
+    let fault = Fault::partition(PartitionShape::InboundData(target.clone()));
     let faults = faults.context("--inbound-cut: this testbed has no faults. Remove the option")?;
     tokio::task::block_in_place(|| faults.apply_unscheduled(&fault))?;
+    if cut == InboundCut::Removed
+        && !tokio::task::block_in_place(|| remove(faults, target, config.recovery_timeout, stop))?
+    {
+        let what = format!("{}, and the other nodes did not remove it", cut.in_words(&node));
+        return Ok((!stop.is_given()).then(|| outcome(false, what)));
+    }
 
     let stable = config.failover_time.saturating_mul(InboundCut::STABLE_FAILOVER_TIMES);
     let (within, begin) = (config.recovery_timeout.saturating_add(stable), Instant::now());
@@ -61,7 +68,23 @@ pub(crate) async fn liveness(
         Some(leader) => format!("{}, and {leader} led after {seconds:.1} s", cut.in_words(&node)),
         None => format!("{} within {seconds:.0} s. See docs/faults.md#liveness", cut.failure(&node)),
     };
-    Ok(Some(Value::fields([("passed", Value::Bool(leader.is_some())), ("what", Value::from(what))])))
+    Ok(Some(outcome(leader.is_some(), what)))
+}
+
+fn outcome(has_passed: bool, what: String) -> Value {
+    Value::fields([("passed", Value::Bool(has_passed)), ("what", Value::from(what))])
+}
+
+/// Whether the cluster removes a node in time. During another fault, the nemesis waits only briefly for a change, so it is asked again.
+fn remove(faults: &FaultDriver, target: Target, within: Duration, stop: &Stop) -> Result<bool> {
+    let (removal, begin) = (Fault::Membership { target, change: MembershipChange::Remove }, Instant::now());
+    while begin.elapsed() < within && !stop.is_given() {
+        let seen = faults.apply_unscheduled(&removal)?.evidence.details;
+        if !seen.iter().any(|seen| matches!(seen.effect, Effect::MembershipPending { .. })) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn newest_leader(signals: ClusterSignals) -> Option<String> {

@@ -283,6 +283,22 @@ impl Stage {
         tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
     }
 
+    /// Undoes the faults and waits for the system: whether it has recovered, how long that took, and what the nemesis failed to do.
+    async fn heal_and_wait(
+        &mut self,
+        cluster: &Cluster,
+        config: &TestConfig,
+        warnings: &mut Vec<String>,
+    ) -> Result<(Readiness, Duration, Option<anyhow::Error>)> {
+        let healed = self.heal(config, warnings);
+        let recovering = Instant::now();
+        let health = match &healed {
+            Ok(Err(missing)) => Err(missing.clone()),
+            _ => recovered(cluster, config.recovery_timeout).await?,
+        };
+        Ok((health, recovering.elapsed(), healed.err()))
+    }
+
     /// Undoes the faults, waits for the system, and checks its liveness. The history says what came of that. The result is whether the system has
     /// recovered, and what the nemesis failed to do.
     async fn recover(
@@ -293,22 +309,12 @@ impl Stage {
         enter: &(dyn Fn(Phase) + Sync),
         warnings: &mut Vec<String>,
     ) -> Result<(bool, Option<anyhow::Error>)> {
-        let (members, mut unhealed) = match self.heal(config, warnings) {
-            Ok(members) => (members, None),
-            Err(error) => (Ok(()), Some(error)),
-        };
-        let recovering = Instant::now();
-        let mut health = match members {
-            Ok(()) => recovered(cluster, config.recovery_timeout).await?,
-            missing => missing,
-        };
-        let after_ms = recovering.elapsed().as_millis() as u64;
+        let (mut health, after, mut unhealed) = self.heal_and_wait(cluster, config, warnings).await?;
         if config.inbound_cut != InboundCut::None && health.is_ok() && unhealed.is_none() && !stop.is_given()
         {
             enter(Phase::CheckingLiveness);
             let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
-            unhealed = self.heal(config, &mut Vec::new()).err();
-            health = recovered(cluster, config.recovery_timeout).await?;
+            (health, _, unhealed) = self.heal_and_wait(cluster, config, &mut Vec::new()).await?;
             match seen {
                 // If a node has ended in the meantime, the others may have had no majority.
                 Ok(seen) => {
@@ -318,7 +324,7 @@ impl Stage {
             }
         }
         let has_recovered = health.is_ok();
-        self.recorder.record(recovery(after_ms, health.err()))?;
+        self.recorder.record(recovery(after.as_millis() as u64, health.err()))?;
         Ok((has_recovered, unhealed))
     }
 

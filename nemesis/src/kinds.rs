@@ -244,15 +244,18 @@ mod tests {
         for kind in FaultKind::all() {
             let json = serde_json::to_string(&kind).unwrap();
             assert_eq!(serde_json::from_str::<FaultKind>(&json).unwrap(), kind);
-            let parts = kind.generate(&mut rng, window(5));
-            assert_eq!(parts.is_empty(), kind.what() == "none", "five nodes have every fault, but {kind}");
+            let windows: Vec<_> = (0..30).map(|_| kind.generate(&mut rng, window(5))).collect();
+            let is_empty = windows.iter().any(Vec::is_empty);
+            assert_eq!(is_empty, kind.what() == "none", "five nodes have every fault, but {kind}");
             // Whoever supports the family of a kind supports these, too.
             let supporting = match kind.what() {
-                "pause-partitioned" | "membership-partitioned" => Some(Family::Partition),
-                "power-cut-staggered" => Some(Family::Disk),
-                _ => None,
+                "pause-partitioned" => vec![Family::Partition],
+                "membership-partitioned" => vec![Family::Partition, Family::Kill],
+                "power-cut-staggered" | "power-cut-syncing" => vec![Family::Disk],
+                _ => Vec::new(),
             };
-            let families: BTreeSet<Family> = parts.iter().map(|part| part.fault.family()).collect();
+            let families: BTreeSet<Family> =
+                windows.iter().flatten().map(|part| part.fault.family()).collect();
             assert_eq!(families, kind.family().into_iter().chain(supporting).collect(), "{kind}");
         }
     }

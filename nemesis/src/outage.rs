@@ -4,27 +4,96 @@
 //! little. Which nodes a fault hits is decided only when it begins. So the plan assumes the worst: a target is as many nodes as it can be,
 //! and faults at the same time hit different ones, unless they begin together at the leader or at the same numbers.
 //!
+//! A sequence of faults is of use only as a whole, and only if the cluster can react to its steps. So it comes whole or not at all, and no
+//! other fault takes a node while it lasts. Only the steps of a very long one count as single faults.
+//!
 //! Pure. O(a²) for each fault, where a faults are active at the same time.
 
 use crate::faults::{ClockChange, DiskFault, Fault, LinkFault, PartitionShape};
-use crate::planner::{MINIMUM_INTERVAL_MS, PlanConfig, Scheduled};
+use crate::planner::{MINIMUM_INTERVAL_MS, NO_LIMIT, PlanConfig, Scheduled};
 use crate::resolve::largest_minority;
 use crate::target::{Operator, Quantity, Target};
 
 /// Messages as slow as this part of the time to a new leader prevent elections.
 const SLOW_PART: u64 = 4;
 
+/// A sequence that lasts for more than this part of a run would leave little room for other faults, or never fit into the budget.
+const EXCLUSIVE_PART: u64 = 5;
+
 /// At this rate of loss, in thousandths, a cluster hardly works.
 const MUCH_LOSS_PERMILLE: u16 = 200;
 
-pub(crate) struct Outages<'a> {
+/// The faults that the budget allows, in any order, each with the label of its window. `windows` are in order of their beginnings, and each has
+/// one fault or an [exclusive](is_exclusive) sequence.
+pub(crate) fn within_budget<L: Copy>(
+    windows: Vec<(L, Vec<Scheduled>)>,
+    config: &PlanConfig,
+) -> Vec<(L, Scheduled)> {
+    let (mut outages, mut sequence_ends_ms) = (Outages::new(config), 0);
+    let limited =
+        || windows.iter().filter(|(_, window)| window.iter().any(|one| is_limited(&one.fault, config)));
+    if limited().any(|(_, window)| window.len() > 1) && limited().any(|(_, window)| window.len() == 1) {
+        // Either sort would soon have all of the budget.
+        outages.each_percent = outages.each_percent * 3 / 4;
+    }
+    // The faults that the next sequence cuts short, and the others.
+    let (mut singles, mut faults) = (Vec::<(L, Scheduled)>::new(), Vec::new());
+    for (label, window) in windows {
+        match &window[..] {
+            [fault] if !is_limited(&fault.fault, config) => {}
+            [first, ..] if first.at_ms < sequence_ends_ms => continue,
+            [fault] => {
+                singles.extend(outages.fit(fault.clone()).map(|fault| (label, fault)));
+                continue;
+            }
+            [first, ..] if outages.add_sequence(&window) => {
+                for (label, mut single) in singles.drain(..) {
+                    single.duration_ms = single.duration_ms.min(first.at_ms - single.at_ms);
+                    faults.extend((single.duration_ms >= MINIMUM_INTERVAL_MS).then_some((label, single)));
+                }
+                sequence_ends_ms = window.iter().map(ends_ms).fold(0, u64::max);
+            }
+            _ => continue,
+        }
+        faults.extend(window.into_iter().map(|fault| (label, fault)));
+    }
+    faults.extend(singles);
+    faults
+}
+
+/// Whether the faults of a window are a sequence that comes whole and has the nodes to itself.
+pub(crate) fn is_exclusive(window: &[Scheduled], config: &PlanConfig) -> bool {
+    let [first, _, ..] = window else { return false };
+    let is_short = |fault: &Scheduled| ends_ms(fault) - first.at_ms <= config.time_limit_ms / EXCLUSIVE_PART;
+    window.iter().all(is_short) && window.iter().any(|fault| is_limited(&fault.fault, config))
+}
+
+/// Whether there is a budget, and a fault takes a node or the leader.
+fn is_limited(fault: &Fault, config: &PlanConfig) -> bool {
+    config.outage_percent < NO_LIMIT && (nodes_lost(fault, config) > 0 || leaderless_ms(fault, 1, 1) > 0)
+}
+
+fn ends_ms(fault: &Scheduled) -> u64 {
+    fault.at_ms.saturating_add(fault.duration_ms)
+}
+
+#[derive(Clone)]
+struct Outages<'a> {
     config: &'a PlanConfig,
-    /// All outages together, up to the end of the last one.
-    total_ms: u64,
+    /// The largest share of the time for the outages of each [`Sort`].
+    each_percent: u64,
+    /// The outages of each [`Sort`], up to the end of the last one.
+    spent_ms: [u64; 2],
     /// When the last one ends.
     until_ms: u64,
     /// The faults that last.
     active: Vec<Loss>,
+}
+
+#[derive(Clone, Copy)]
+enum Sort {
+    Single,
+    Sequence,
 }
 
 /// Nodes that a fault takes.
@@ -37,16 +106,19 @@ struct Loss {
 }
 
 impl Outages<'_> {
-    pub(crate) fn new(config: &PlanConfig) -> Outages<'_> {
-        Outages { config, total_ms: 0, until_ms: 0, active: Vec::new() }
+    fn new(config: &PlanConfig) -> Outages<'_> {
+        Outages {
+            config,
+            each_percent: config.outage_percent.into(),
+            spent_ms: [0; 2],
+            until_ms: 0,
+            active: Vec::new(),
+        }
     }
 
     /// The fault, shorter if it has to be; `None` if the budget does not allow it at all.
-    pub(crate) fn fit(&mut self, mut fault: Scheduled) -> Option<Scheduled> {
-        if self.config.outage_percent >= 100 {
-            return Some(fault);
-        }
-        while !self.add(&fault) {
+    fn fit(&mut self, mut fault: Scheduled) -> Option<Scheduled> {
+        while !self.add(&fault, Sort::Single) {
             fault.duration_ms /= 2;
             if fault.duration_ms < MINIMUM_INTERVAL_MS {
                 return None;
@@ -55,28 +127,40 @@ impl Outages<'_> {
         Some(fault)
     }
 
+    /// Ends the active faults and adds all of these, unless that would exceed the budget.
+    fn add_sequence(&mut self, faults: &[Scheduled]) -> bool {
+        let mut with = Outages { active: Vec::new(), ..self.clone() };
+        let fits = faults.iter().all(|fault| with.add(fault, Sort::Sequence));
+        if fits {
+            *self = with;
+        }
+        fits
+    }
+
     /// Adds a fault, unless the outages up to the end of its own would exceed the budget.
-    fn add(&mut self, fault: &Scheduled) -> bool {
+    fn add(&mut self, fault: &Scheduled, sort: Sort) -> bool {
         let at_ms = fault.at_ms;
         self.active.retain(|loss| loss.ends_ms > at_ms);
         let nodes = nodes_lost(&fault.fault, self.config);
         let is_certain =
             |target: &&Target| nodes > 0 && matches!(target, Target::Leader | Target::Numbers(_));
         let of = fault.fault.target().filter(is_certain).map(|target| (at_ms, target.clone()));
-        self.active.push(Loss { ends_ms: at_ms.saturating_add(fault.duration_ms), nodes, of });
+        self.active.push(Loss { ends_ms: ends_ms(fault), nodes, of });
         let without_leader_ms = leaderless_ms(&fault.fault, fault.duration_ms, self.config.failover_ms);
         let ends_ms = match self.majority_is_back_ms(at_ms) {
             back_ms if back_ms > at_ms => back_ms.saturating_add(self.config.failover_ms),
             _ => at_ms.saturating_add(without_leader_ms),
         };
         let longer_ms = ends_ms.saturating_sub(self.until_ms.max(at_ms));
-        let total_ms = self.total_ms.saturating_add(longer_ms);
-        let allowed_ms = ends_ms / 100 * u64::from(self.config.outage_percent);
-        if longer_ms > 0 && total_ms > allowed_ms {
+        let exceeds =
+            |spent_ms: u64, percent: u64| spent_ms.saturating_add(longer_ms) > ends_ms / 100 * percent;
+        let is_too_much = exceeds(self.spent_ms.iter().sum(), self.config.outage_percent.into())
+            || exceeds(self.spent_ms[sort as usize], self.each_percent);
+        if longer_ms > 0 && is_too_much {
             self.active.pop();
             return false;
         }
-        self.total_ms = total_ms;
+        self.spent_ms[sort as usize] += longer_ms;
         self.until_ms = self.until_ms.max(ends_ms);
         true
     }
@@ -122,7 +206,7 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig) -> usize {
             _ => target.min(count - target),
         },
         Fault::Network { fault, .. } if !is_severe(fault, config.failover_ms) => 0,
-        Fault::Disk { fault: DiskFault::SlowSyncMs(ms), .. } if ms * SLOW_PART < config.failover_ms => 0,
+        Fault::Disk { fault: DiskFault::SlowSyncMs(ms), .. } if *ms < config.failover_ms => 0,
         Fault::Clock { change: ClockChange::DriftPercent(_) | ClockChange::JumpMs(_), .. } => 0,
         Fault::Application { .. } if !fault.is_failpoint() => 0,
         _ => target,
@@ -261,6 +345,46 @@ mod tests {
         let of_unlimited = unlimited.faults.iter().filter(|fault| fault.at_ms > 2_000);
         let times = |fault: &Scheduled| (fault.at_ms, fault.duration_ms);
         assert!(late().count() > 20 && late().map(times).eq(of_unlimited.map(times)), "{faults:?}");
+    }
+
+    #[test]
+    fn a_sequence_that_fills_much_of_a_run_leaves_room_for_other_faults() {
+        let config = PlanConfig { failover_ms: 6_000, ..config("partition-flapping,kill:one", 5) };
+        let with_both = (0..20).filter(|seed| {
+            let faults = plan(Seed(*seed), &config).faults;
+            let is_kill = |fault: &&Scheduled| matches!(fault.fault, Fault::Kill { .. });
+            let (kills, cuts): (Vec<_>, Vec<_>) = faults.iter().partition(is_kill);
+            kills.iter().any(|kill| cuts.iter().any(|cut| (kill.at_ms..ends_ms(kill)).contains(&cut.at_ms)))
+        });
+        assert!(with_both.count() > 15);
+    }
+
+    #[test]
+    fn a_sequence_comes_whole_or_not_at_all_and_no_other_fault_takes_a_node_meanwhile() {
+        let (mut sequences, mut others) = (0, 0);
+        for seed in 0..20 {
+            let config = config("power-cut-staggered,kill:leader,pause:majority,clock-skew", 5);
+            let faults = plan(Seed(seed), &config).faults;
+            assert!(outage_ms(&faults, &config) <= LIMIT_MS * 30 / 100, "seed {seed}");
+            let of = |families: [&str; 2]| -> Vec<&Scheduled> {
+                faults.iter().filter(|fault| families.contains(&fault.fault.family().name())).collect()
+            };
+            for parts in of(["disk", "power-cut"]).chunks(4) {
+                let [slow, first, next, last] = parts else { panic!("seed {seed}: {parts:?}") };
+                assert!([first, next].iter().all(|part| ends_ms(part) == ends_ms(slow)), "{parts:?}");
+                assert!(next.at_ms == last.at_ms && ends_ms(last) > ends_ms(slow), "{parts:?}");
+                let overlaps =
+                    |fault: &&Scheduled| fault.at_ms < ends_ms(last) && ends_ms(fault) > slow.at_ms;
+                assert_eq!(of(["kill", "pause"]).into_iter().find(overlaps), None, "seed {seed}: {parts:?}");
+                sequences += 1;
+                others += of(["clock"; 2]).into_iter().filter(overlaps).count();
+            }
+            assert!(of(["kill", "pause"]).len() > 3, "seed {seed}");
+        }
+        assert!(
+            sequences > 100 && others > 100,
+            "{sequences} sequences, with {others} faults that take no node"
+        );
     }
 
     #[test]

@@ -8,14 +8,14 @@
 //! Faults of any scale are frequent. So their kinds take turns: in each *episode*, about [`KINDS_AT_ONCE`] random ones are active. One run then
 //! has many combinations, and the nemesis can keep up with the plan. One more kind then takes turns away from the others.
 //!
-//! Every kind that a cluster of this size can have gets at least one fault, however short the run, as long as there are
+//! Without a limit on outages, every kind that a cluster of this size can have gets at least one fault, however short the run, as long as there are
 //! [`MINIMUM_INTERVAL_MS`] between the fault-free periods ([`kinds_without_faults`] says which got none, and why): a kind that
 //! was asked for and is never injected tests nothing.
 //!
 //! No fault is active in the *fault-free periods*: at the start, at the end, and after every *fault period*. There the system
 //! must recover by itself, which is where a cluster that got stuck shows.
 //!
-//! With a limit on outages ([`crate::outage`]) the faults of one kind do depend on those of the others.
+//! With a limit on outages ([`crate::outage`]) the faults of one kind do depend on those of the others, and a sequence has the nodes to itself.
 //!
 //! Pure: no clock, no randomness but the seed. O(f log f) for f faults.
 
@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::faults::Fault;
 use crate::kinds::FaultKind;
-use crate::outage::Outages;
+use crate::outage::{is_exclusive, within_budget};
 use crate::sequences::{Part, Window};
 use crate::trigger::Trigger;
 
@@ -36,6 +36,9 @@ pub const MINIMUM_INTERVAL_MS: u64 = 20;
 
 /// Mean number of kinds with faults of any scale that are active in an episode. In the simulator, two find as many defects as eight.
 const KINDS_AT_ONCE: u64 = 3;
+
+/// A sequence that has the cluster to itself has its turn as often as one of at most so many kinds: while one lasts, the others are left out anyway.
+const SEQUENCES_IN_TURN: usize = 4;
 
 /// Length of an episode, in times that the cluster needs to choose a new leader: that of the longest fault.
 const EPISODE_FAILOVERS: u64 = 10;
@@ -94,7 +97,7 @@ pub struct PlanConfig {
     pub outage_percent: u8,
 }
 
-const NO_LIMIT: u8 = 100;
+pub(crate) const NO_LIMIT: u8 = 100;
 
 impl PlanConfig {
     /// A plan with customary fault-free periods: at the start half of an interval, at most a tenth of the run; at the end one
@@ -197,16 +200,21 @@ pub fn plan(seed: Seed, config: &PlanConfig) -> Schedule {
 /// The faults of all kinds in order, not yet numbered, each with the position of its kind in the configuration.
 fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     let seed = seed.fork("plan");
-    let mut faults: Vec<(usize, Scheduled)> = Vec::new();
+    let mut windows: Vec<(usize, Vec<Scheduled>)> = Vec::new();
     for (position, kind) in config.kinds.iter().enumerate() {
         if !config.kinds[..position].contains(kind) {
-            let of_kind = plan_kind(kind, seed.fork(&kind.stream()), config);
-            faults.extend(of_kind.into_iter().map(|fault| (position, fault)));
+            for window in plan_kind(kind, seed.fork(&kind.stream()), config) {
+                match is_exclusive(&window, config) {
+                    true => windows.push((position, window)),
+                    false => windows.extend(window.into_iter().map(|fault| (position, vec![fault]))),
+                }
+            }
         }
     }
+    windows.sort_by_key(|(position, window)| (window.first().map(|fault| fault.at_ms), *position));
+    let mut faults = within_budget(windows, config);
     faults.sort_by_key(|(position, fault)| (fault.at_ms, *position));
-    let mut outages = Outages::new(config);
-    faults.into_iter().filter_map(|(position, fault)| Some((position, outages.fit(fault)?))).collect()
+    faults
 }
 
 /// The kinds that were asked for and of which the plan of `seed` has no fault, each with the reason, in words.
@@ -229,12 +237,12 @@ fn why_without_faults(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> &'st
     }
 }
 
-/// The faults of one kind, in order, not yet numbered.
-fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Scheduled> {
+/// The faults of one kind, window by window, not yet numbered.
+fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Vec<Scheduled>> {
     let rng = &mut seed.rng();
     let times = config.times(kind);
     let interval_ms = times.usual_ms();
-    let mut faults = Vec::new();
+    let mut windows = Vec::new();
     // The first rest is anything from nothing to an interval, or all kinds would begin together.
     let mut free_from_ms = config.fault_free_start_ms.saturating_add(rng.random_range(0..interval_ms));
     for _ in 0..MAXIMUM_STEPS_PER_KIND {
@@ -253,15 +261,17 @@ fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Scheduled
         if work.is_empty() {
             break;
         }
-        if times.has_turn(seed, config.kinds.len(), at_ms) {
-            faults.extend(work);
+        let kinds = config.kinds.len();
+        let kinds = if is_exclusive(&work, config) { kinds.min(SEQUENCES_IN_TURN) } else { kinds };
+        if times.has_turn(seed, kinds, at_ms) {
+            windows.push(work);
         }
         free_from_ms = at_ms.saturating_add(duration_ms).saturating_add(times.draw(rng));
     }
-    if faults.is_empty() {
-        faults.extend(only_window(kind, rng, config).unwrap_or_default());
+    if windows.is_empty() {
+        windows.extend(only_window(kind, rng, config));
     }
-    faults
+    windows
 }
 
 /// A window for a run in which the dice left no room for one: somewhere in the first fault period, which is the longest.

@@ -132,7 +132,7 @@ pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<Part> {
 }
 
 /// A minority loses power and falls behind; the others follow in the middle of slow syncs. The smallest majority that has all of the first ones
-/// comes back early. So what was acknowledged must be on the disk of the one or two others in it. Mostly only their disks are slow: whether they
+/// comes back early. So what was acknowledged must be on the disk of the one or two others in it. Only their disks are slow: whether they
 /// lead or follow, they are then the last to sync.
 pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
     let Window { node_count, duration_ms } = window;
@@ -140,9 +140,7 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
     let (majority, last) = nodes.split_at(node_count / 2 + 1);
     let (first, next) = majority.split_at((node_count - 1) / 2);
     let (all_down_ms, back_ms) = (duration_ms * 3 / 8, duration_ms.div_ceil(2));
-    let loss = [PowerLoss::Everything, PowerLoss::Torn, PowerLoss::Reordered][rng.random_range(0..3)];
-    let target = if rng.random_ratio(1, 4) { Target::All } else { Target::Numbers(next.to_vec()) };
-    let slow = Fault::Disk { target, fault: DiskFault::SlowSyncMs((duration_ms / 40).clamp(5, 300)) };
+    let (slow, loss) = (slow_syncs(Target::Numbers(next.to_vec()), window), PowerLoss::Everything);
     let cuts = [(first, 0, back_ms), (next, all_down_ms, back_ms), (last, all_down_ms, duration_ms)];
     let cuts = cuts.into_iter().filter(|(nodes, ..)| !nodes.is_empty()).map(|(nodes, from_ms, until_ms)| {
         part(from_ms, until_ms - from_ms, Fault::PowerCut { target: Target::Numbers(nodes.to_vec()), loss })
@@ -150,8 +148,23 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
     std::iter::once(part(0, back_ms, slow)).chain(cuts).collect()
 }
 
+/// All nodes lose power in the middle of slow syncs, and keep any sectors of their last writes. With fast syncs, a write is seldom on its way, and
+/// too small to be torn.
+pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<Part> {
+    let (cut_ms, down_ms) = (window.duration_ms / 3, window.duration_ms.div_ceil(10));
+    vec![
+        part(0, cut_ms + down_ms, slow_syncs(Target::All, window)),
+        part(cut_ms, down_ms, Fault::PowerCut { target: Target::All, loss: PowerLoss::Reordered }),
+    ]
+}
+
+/// So slow that many writes wait for each sync, and so fast that a third of the window has several.
+fn slow_syncs(target: Target, window: Window) -> Fault {
+    Fault::Disk { target, fault: DiskFault::SlowSyncMs((window.duration_ms / 10).clamp(5, 300)) }
+}
+
 /// A change of the members or of the leader that some nodes do not learn of (Ongaro, *Consensus: Bridging Theory and Practice*, 2014, sections
-/// 3.10, 4.1 and 4.2.3). Undoing the change needs a majority, so it comes after the partition, unless a limit on outages shortens it.
+/// 3.10, 4.1 and 4.2.3). Undoing the change needs a majority, so it comes after the partition.
 pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
     use MembershipChange::{Remove, Transfer};
     if window.node_count < 3 {
@@ -160,12 +173,14 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
     let nodes = some_numbers(rng, window.node_count..=window.node_count, window.node_count);
     let most = largest_minority(window.node_count);
     let numbers = |range: std::ops::Range<usize>| Target::Numbers(nodes[range].to_vec());
-    let few = numbers(0..rng.random_range(1..=most));
     let (mut parts, mut from_ms) = (Vec::new(), 0);
-    let (shape, target, change) = match rng.random_range(0..3) {
+    // Most ways to two majorities need two nodes that are removed.
+    let ways = if most > 1 { 5 } else { 2 };
+    let (shape, target, change) = match rng.random_range(0..ways) {
         0 => (PartitionShape::InboundData(Target::Leader), Target::One, Transfer),
-        1 => (PartitionShape::Apart(few.clone()), few, Remove),
-        // A leader in a minority is asked to remove as many of the others: of 5 or 7 nodes, its side would then be a majority. If the first
+        1 | 2 if most > 1 => return restart_among_removed(&nodes, window),
+        1 => (PartitionShape::Apart(numbers(0..1)), numbers(0..1), Remove),
+        // A leader in a minority is asked to remove as many of the others: its side would then be a majority. If the first
         // node leads already, the transfer makes another one lead, and this is a plain removal.
         _ => {
             from_ms = window.duration_ms / 8;
@@ -177,9 +192,30 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
             (PartitionShape::Apart(numbers(0..most)), numbers(most..2 * most), Remove)
         }
     };
-    parts.push(part(from_ms, window.duration_ms.div_ceil(2), Fault::partition(shape)));
+    parts.push(part(from_ms, window.duration_ms - window.duration_ms / 4, Fault::partition(shape)));
     parts.push(part(from_ms, window.duration_ms - from_ms, Fault::Membership { target, change }));
     parts
+}
+
+/// A minority is removed while it is cut off. Then just enough members for a majority of the old configuration join it, and are started again:
+/// they know the removal from their logs alone, and must go by it (Ongaro 2014, section 4.1).
+fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<Part> {
+    let (duration_ms, most) = (window.duration_ms, largest_minority(window.node_count));
+    let numbers = |nodes: &[usize]| Target::Numbers(nodes.to_vec());
+    let (majority, others) = nodes.split_at(nodes.len() / 2 + 1);
+    let (removed, restarted) = majority.split_at(most);
+    let (join_ms, brief_ms) = (duration_ms / 3, duration_ms.div_ceil(10));
+    let apart = |nodes: &[usize]| Fault::partition(PartitionShape::Apart(numbers(nodes)));
+    vec![
+        part(0, join_ms + brief_ms, apart(removed)),
+        part(
+            0,
+            duration_ms,
+            Fault::Membership { target: numbers(removed), change: MembershipChange::Remove },
+        ),
+        part(join_ms, duration_ms - join_ms - duration_ms / 20, apart(others)),
+        part(join_ms, brief_ms, Fault::Kill { target: numbers(restarted) }),
+    ]
 }
 
 /// The same clocks gain and lose the same by turns. A clock never runs back, so this is as far as it can be shaken.
@@ -303,7 +339,24 @@ mod tests {
             prop_assert!(first.iter().all(|node| !last.contains(node)), "{parts:?}");
             let between: Vec<usize> = all.into_iter().filter(|node| !first.contains(node) && !last.contains(node)).collect();
             let slow = parts[0].fault.target();
-            prop_assert!(slow == Some(&Target::All) || slow == Some(&Target::Numbers(between)), "{parts:?}");
+            prop_assert!(slow == Some(&Target::Numbers(between)), "{parts:?}");
+        }
+
+        #[test]
+        fn removed_nodes_and_restarted_ones_are_the_smallest_majority_and_never_reach_the_others(node_count in 5..10_usize) {
+            let nodes: Vec<usize> = (1..=node_count).collect();
+            let parts = restart_among_removed(&nodes, Window { node_count, duration_ms: 6_000 });
+            let numbers = |part: &Part| match part.fault.target() {
+                Some(Target::Numbers(numbers)) => numbers.clone(),
+                other => panic!("{other:?}"),
+            };
+            let [cut_off, removal, joined, restart] = &parts[..] else { panic!("{parts:?}") };
+            let majority = [numbers(removal), numbers(restart)].concat();
+            prop_assert_eq!(numbers(cut_off), numbers(removal));
+            prop_assert_eq!(majority.len(), node_count / 2 + 1);
+            prop_assert_eq!([majority, numbers(joined)].concat(), nodes);
+            prop_assert!(cut_off.duration_ms > joined.offset_ms, "{parts:?}");
+            prop_assert!(joined.offset_ms + joined.duration_ms < removal.duration_ms, "undoing it needs the others");
         }
 
         #[test]

@@ -28,6 +28,7 @@ use labrys_harness::config::{
     ATTACHED, ClockBy, ConfigError, NETNS, TestConfig, TestOptions, invalid, swarm,
 };
 use labrys_harness::doctor::missing_families;
+use labrys_harness::faults::without_unplanned_faults;
 use labrys_harness::system::{ClientKind, Condition, Description, Protocol, System, Variables};
 use labrys_nemesis::{DiskKind, Family};
 use labrys_seed::Seed;
@@ -206,6 +207,7 @@ pub fn resolve(mut options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
     let mut options = options.or(system.description.defaults.clone());
+    let draws_faults = options.swarm == Some(true) && options.nemesis.is_none() && options.faults.is_none();
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(options.testbed.as_deref().unwrap_or(NETNS));
@@ -223,12 +225,13 @@ pub fn resolve(mut options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig
     let config = options.or(usual).resolve(fresh_seed)?;
     let config = system.with_its_faults(config)?;
     system.check(&config)?;
-    Ok((config, system))
+    Ok((if draws_faults { without_unplanned_faults(config)? } else { config }, system))
 }
 
 #[cfg(test)]
 mod tests {
     use labrys_harness::config::{SIMULATOR, SSH};
+    use labrys_harness::faults::unplanned_faults;
     use labrys_nemesis::FaultKind;
 
     use super::*;
@@ -300,6 +303,8 @@ mod tests {
         );
         let refused = of("system = 'etcd'\nnemesis = ['membership']").err().map(|error| error.to_string());
         assert!(refused.unwrap_or_default().starts_with("--nemesis: `etcd` has no `commands`"));
+        let refused = of("system = 'etcd'\ninbound-cut = 'removed'").err().map(|error| error.to_string());
+        assert!(refused.unwrap_or_default().starts_with("--inbound-cut: `etcd` has no commands"));
     }
 
     #[test]
@@ -318,11 +323,21 @@ mod tests {
             for ruled_out in
                 description.options.values().flat_map(|option| &option.draw).flat_map(|one| &one.unless)
             {
-                let others = ["inbound-cut-leader", "inbound-cut-follower", NETNS, SSH, SIMULATOR];
+                let others = [
+                    "inbound-cut-leader",
+                    "inbound-cut-follower",
+                    "inbound-cut-removed",
+                    NETNS,
+                    SSH,
+                    SIMULATOR,
+                ];
                 let is_known = others.contains(&ruled_out.as_str()) || ruled_out.parse::<FaultKind>().is_ok();
                 assert!(is_known, "{name}: {ruled_out}");
             }
-            (0..100).for_each(|seed| drop(run(name, NETNS, seed)));
+            for seed in 0..100 {
+                let unplanned = unplanned_faults(&run(name, NETNS, seed).0).expect("known kinds");
+                assert_eq!(unplanned, Vec::<String>::new(), "{name}, seed {seed}");
+            }
         }
         (0..100).for_each(|seed| drop(run("labrys-store", SIMULATOR, seed)));
     }

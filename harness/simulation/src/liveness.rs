@@ -6,6 +6,7 @@ use std::cell::Cell;
 use labrys_harness::config::InboundCut;
 use labrys_harness::system::observed;
 use labrys_history::Value;
+use labrys_nemesis::MembershipChange;
 use labrys_store::client::logic::{Action, ClientOptions, Request};
 use labrys_store::machine::Operation;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -51,33 +52,22 @@ pub(crate) fn core_makes_progress(world: &mut World) -> Result<(), Ended> {
     Ok(())
 }
 
-/// After changes of the members, all nodes have a vote again. And a node that does not know that it was removed must not disturb the others.
+/// After changes of the members, all nodes have a vote again.
 pub(crate) fn members_come_back(world: &mut World, recovery_ns: u64) -> Result<(), Ended> {
-    // A new member receives the whole log, perhaps one entry at a time.
-    let patience_ns = recovery_ns.saturating_mul(4);
-    let complaint = "the members do not come back";
-    wait(world, patience_ns, complaint, World::has_all_members)?;
-    // Without check-quorum, such a node may take a leader's followers away.
-    if !world.config.simulation.core || !world.raft.check_quorum {
+    if !world.operator.is_active {
         return Ok(());
     }
-    removed_node_is_ignored(world)?;
-    world.operator.removed = None;
-    wait(world, patience_ns, complaint, World::has_all_members)
+    // A new member receives the whole log, perhaps one entry at a time.
+    wait(world, recovery_ns.saturating_mul(4), "the members do not come back", World::has_all_members)
 }
 
-/// A follower is removed while it is cut off, and then reaches the others again.
-fn removed_node_is_ignored(world: &mut World) -> Result<(), Ended> {
-    let Some(node) = world.first_of(InboundCut::Follower) else { return Ok(()) };
+/// The others remove a node from the members. That lasts until `removed` of the operator is cleared.
+fn remove(world: &mut World, node: usize) -> Result<(), Ended> {
     let (id, name) = (world.nodes[node].id(), world.nodes[node].name.clone());
-    let others = (0..world.nodes.len()).filter(|other| *other != node);
-    world.network.cut(LIVENESS_FAULT, others.flat_map(|other| [(other, node), (node, other)]).collect());
-    world.record(observed("removed", Value::from(name.as_str())));
     world.operator.removed = Some(node);
+    world.change_members(MembershipChange::Remove, &[node]);
     let is_removed = |world: &World| world.certain_membership().is_some_and(|members| !members.contains(id));
-    wait(world, patience_ns(world), &format!("the others do not remove {name}"), is_removed)?;
-    world.network.heal(LIVENESS_FAULT);
-    keeps_a_leader(world, &format!("no leader leads for long since {name}, which was removed, is back"))
+    wait(world, patience_ns(world), &format!("the others do not remove {name}"), is_removed)
 }
 
 /// One leader leads for some time.
@@ -106,6 +96,9 @@ pub(crate) fn progress_with_inbound_cut(
     let others = (0..world.nodes.len()).filter(|other| *other != node);
     world.network.cut(LIVENESS_FAULT, others.map(|other| (other, node)).collect());
     world.record(observed("inbound-cut", Value::from(name.as_str())));
+    if inbound_cut == InboundCut::Removed {
+        remove(world, node)?;
+    }
     let complaint = inbound_cut.failure(&name);
     if inbound_cut == InboundCut::Leader {
         world.begin_probe();
@@ -114,7 +107,8 @@ pub(crate) fn progress_with_inbound_cut(
         keeps_a_leader(world, &complaint)?;
     }
     world.network.heal(LIVENESS_FAULT);
-    Ok(())
+    world.operator.removed = None;
+    members_come_back(world, recovery_ns)
 }
 
 impl World {
@@ -124,7 +118,7 @@ impl World {
         match inbound_cut {
             InboundCut::None => None,
             InboundCut::Leader => Some(leader),
-            InboundCut::Follower => followers.choose(&mut self.rng).copied(),
+            InboundCut::Follower | InboundCut::Removed => followers.choose(&mut self.rng).copied(),
         }
     }
 

@@ -156,9 +156,7 @@ fn phases(
         world.record(observed("fault-not-injected", Unmet::describe(&fault)));
     }
     world.heal();
-    if world.operator.is_active {
-        liveness::members_come_back(world, patience_ns)?;
-    }
+    liveness::members_come_back(world, patience_ns)?;
     if config.inbound_cut != InboundCut::None {
         liveness::progress_with_inbound_cut(world, config.inbound_cut, patience_ns)?;
     }

@@ -73,11 +73,16 @@ pub enum InboundCut {
     Leader,
     /// A follower, which starts one election after the other: the others must keep their leader
     Follower,
+    /// A follower, which is then removed from the members and does not learn of it: the others must keep their leader
+    Removed,
 }
 
 impl InboundCut {
     /// A leader is kept if it leads for so many times the time that an election takes.
     pub const STABLE_FAILOVER_TIMES: u32 = 10;
+
+    /// The kind of faults that [`InboundCut::Removed`] needs.
+    pub const REMOVAL: &str = "membership-remove";
 
     /// As `--inbound-cut` has it.
     pub fn name(self) -> &'static str {
@@ -85,6 +90,7 @@ impl InboundCut {
             InboundCut::None => "none",
             InboundCut::Leader => "leader",
             InboundCut::Follower => "follower",
+            InboundCut::Removed => "removed",
         }
     }
 
@@ -247,6 +253,9 @@ impl TestConfig {
         })?;
         check(self.inbound_cut == InboundCut::None || self.testbed != ATTACHED, "--inbound-cut", || {
             "it works only with nodes that Labrys starts. Remove it, or --attach".to_owned()
+        })?;
+        check(self.inbound_cut != InboundCut::Removed || !self.has_machines(), "--inbound-cut", || {
+            format!("`removed` does not work with --testbed {}: {NOT_BY_AGENTS}", self.testbed)
         })?;
         self.check_simulated_faults()?;
         self.check_faults_on_machines()?;

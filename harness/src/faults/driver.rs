@@ -46,6 +46,10 @@ struct State {
     injected: BTreeMap<u64, InjectedFault>,
     /// The nodes whose disks were corrupted, also if that was undone.
     corrupted: BTreeSet<String>,
+    /// The faults that change the members.
+    of_members: BTreeSet<u64>,
+    /// How many faults were applied that are not part of the schedule.
+    unscheduled: u64,
     failure: Option<anyhow::Error>,
     /// What could not be undone when it was to be, in words, by fault.
     mishaps: BTreeMap<u64, String>,
@@ -67,6 +71,21 @@ impl State {
             return Err(ClientError::Connection(std::io::Error::new(ErrorKind::TimedOut, detail)));
         }
         answer
+    }
+
+    fn apply(&mut self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
+        self.of_members.extend((resolved.family() == Family::Membership).then_some(fault_id));
+        self.ask_about_one(Request::Apply { fault_id, resolved: resolved.clone() })
+    }
+
+    /// That members are not back, and why, if that is all that could not be undone.
+    fn missing_members(&self, answer: &Result<Vec<FaultReport>, ClientError>) -> Option<String> {
+        let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = answer else { return None };
+        let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
+        let why = left.flat_map(|report| &report.failures).next_back();
+        let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
+        (!left_behind.is_empty() && left_behind.iter().all(|id| self.of_members.contains(id)))
+            .then(|| format!("the cluster did not take its members back{why}"))
     }
 
     /// Asks about a single fault. An answer without its report is an error: nothing would show what became of the fault.
@@ -105,6 +124,8 @@ impl FaultDriver {
             rng: seed.fork("fault-targets").rng(),
             injected: BTreeMap::new(),
             corrupted: BTreeSet::new(),
+            of_members: BTreeSet::new(),
+            unscheduled: 0,
             failure: None,
             mishaps: BTreeMap::new(),
         };
@@ -165,8 +186,7 @@ impl FaultDriver {
 
     fn apply(&self, state: &mut State, planned: &Scheduled, resolved: &Fault<Nodes>) -> Result<FaultReport> {
         lock(&self.active).insert(planned.id, resolved.to_string());
-        let request = Request::Apply { fault_id: planned.id, resolved: resolved.clone() };
-        let answer = state.ask_about_one(request);
+        let answer = state.apply(planned.id, resolved);
         let applied_at_ms = answer.is_ok().then(|| self.now_ms());
         let report = answer.as_ref().ok().cloned().unwrap_or_default();
         let injected = InjectedFault {
@@ -222,12 +242,13 @@ impl FaultDriver {
     }
 
     /// Applies a fault that is not part of the schedule, until [`FaultDriver::heal`]. Only the journal has it, so that replays do not repeat it.
-    pub fn apply_unscheduled(&self, fault: &Fault) -> Result<()> {
+    pub fn apply_unscheduled(&self, fault: &Fault) -> Result<FaultReport> {
         let mut state = lock(&self.state);
         let resolved = resolve(fault, &self.view, &mut state.rng);
-        let fault_id = self.planned.keys().last().map_or(0, |id| id.saturating_add(1));
-        let answer = state.ask_about_one(Request::Apply { fault_id, resolved: resolved.clone() });
-        answer.map(drop).map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
+        state.unscheduled += 1;
+        let fault_id = self.planned.keys().last().map_or(0, |id| *id).saturating_add(state.unscheduled);
+        let answer = state.apply(fault_id, &resolved);
+        answer.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
     }
 
     /// Undoes whatever is still applied, because the run was stopped or an undo failed; in the history and in `schedule.jsonl`
@@ -249,7 +270,7 @@ impl FaultDriver {
         let began = Instant::now();
         loop {
             let answer = state.ask(Request::UndoAll);
-            let missing = self.missing_members(&answer);
+            let missing = state.missing_members(&answer);
             let is_last = missing.is_none() || began.elapsed() >= within;
             let has_ended = |(id, ..): &mut (u64, Op, Fault<Nodes>)| is_last || end_of(*id, &answer).is_ok();
             for (id, op, resolved) in still_applied.extract_if(.., has_ended) {
@@ -266,19 +287,6 @@ impl FaultDriver {
                 _ => {}
             }
         }
-    }
-
-    /// That members are not back, and why, if that is all that could not be undone.
-    fn missing_members(&self, answer: &Result<Vec<FaultReport>, ClientError>) -> Option<String> {
-        let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = answer else { return None };
-        let is_of_members = |id: &u64| {
-            self.planned.get(id).is_some_and(|planned| planned.fault.family() == Family::Membership)
-        };
-        let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
-        let why = left.flat_map(|report| &report.failures).next_back();
-        let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
-        (!left_behind.is_empty() && left_behind.iter().all(is_of_members))
-            .then(|| format!("the cluster did not take its members back{why}"))
     }
 
     /// What could not be undone at its time, in words: why it could not when that was tried first.

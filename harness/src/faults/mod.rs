@@ -12,4 +12,4 @@ mod planned;
 pub use driver::{FaultDriver, NemesisSetup, describe};
 pub use generator::{Action, PlannedFaults, Signals, Unmet, operation, step_of};
 pub(crate) use link::{FaultLink, NemesisProcess};
-pub use planned::{coverage, planned, unplanned_faults};
+pub use planned::{coverage, planned, unplanned_faults, without_unplanned_faults};

@@ -25,6 +25,21 @@ pub fn unplanned_faults(config: &TestConfig) -> Result<Vec<String>, ConfigError>
     Ok(missing.into_iter().map(|(kind, why)| format!("no {kind} will happen in this run: {why}")).collect())
 }
 
+/// The same test without the kinds of faults that its plan has no room for; unless that is all of them, or faults are required. For kinds that were
+/// drawn: no one has asked for them, and the run is to say what it really has.
+pub fn without_unplanned_faults(mut config: TestConfig) -> Result<TestConfig, ConfigError> {
+    // With fewer kinds, the others have more turns, and may take the room of yet another one.
+    loop {
+        let missing = kinds_without_faults(config.seed.fork("nemesis"), &plan_config(&config)?);
+        let mut kinds = config.nemesis.clone();
+        kinds.retain(|name| missing.iter().all(|(kind, _)| kind.to_string() != *name));
+        if kinds.is_empty() || kinds == config.nemesis || !config.require_effect.is_empty() {
+            return Ok(config);
+        }
+        config.nemesis = kinds;
+    }
+}
+
 /// The checker that says how the faults of a run were carried out, and whether the required faults took effect.
 pub fn coverage(config: &TestConfig) -> Result<FaultCoverage, ConfigError> {
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();

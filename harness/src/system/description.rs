@@ -178,8 +178,8 @@ pub struct Choice {
     pub value: String,
     /// Further options that it needs, `NAME=VALUE`, whatever is drawn for these.
     pub with: Vec<String>,
-    /// What a run with it must not have: kinds of faults, a liveness check (`inbound-cut-leader`,
-    /// `inbound-cut-follower`), or a testbed (`netns`, `ssh`, `sim`).
+    /// What a run with it must not have: kinds of faults, a liveness check (e.g.
+    /// `inbound-cut-leader`), or a testbed (`netns`, `ssh`, `sim`).
     pub unless: Vec<String>,
 }
 

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use labrys_nemesis::{Family, FaultKind};
 
-use crate::config::{ConfigError, TestConfig};
+use crate::config::{ConfigError, InboundCut, TestConfig};
 use crate::testbed::Sent;
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
@@ -135,6 +135,13 @@ impl System {
             let problem =
                 format!("`{}` has no `commands` in its description, so `{kind}` does not work", self.name);
             return Err(invalid("--nemesis", problem));
+        }
+        let can_remove =
+            self.description.commands.as_ref().is_some_and(|known| known.get("membership").is_some());
+        if config.inbound_cut == InboundCut::Removed && !can_remove {
+            let problem =
+                format!("`{}` has no commands that remove a member. Use leader or follower", self.name);
+            return Err(invalid("--inbound-cut", problem));
         }
         if !config.defect.is_empty() && !self.description.when.contains_key(&Condition::Defect) {
             return Err(invalid("--defect", format!("`{}` has no bugs to enable", self.name)));

@@ -60,8 +60,13 @@ pub(super) const KINDS: &[Row] = &[
         power_cut(PowerLoss::Everything, rng, aim)
     }),
     Row::sequence(
+        "power-cut-syncing",
+        "all nodes lose power while syncs are slow",
+        sequences::power_cut_in_syncs,
+    ),
+    Row::sequence(
         "power-cut-staggered",
-        "a minority loses power, then all while syncs are slow; the first ones are back first",
+        "a minority loses power, then all while some syncs are slow; the first ones are back first",
         sequences::staggered_power_cut,
     ),
 ];

@@ -96,6 +96,7 @@ fn liveness_check(inbound_cut: InboundCut) -> &'static str {
         InboundCut::None => "",
         InboundCut::Leader => "inbound-cut-leader",
         InboundCut::Follower => "inbound-cut-follower",
+        InboundCut::Removed => "inbound-cut-removed",
     }
 }
 
@@ -250,6 +251,8 @@ impl<'a> Swarm<'a> {
             self.description.tolerates_inbound_cuts && nodes > 2 && self.has_family(Family::Network);
         let mut cuts = tables::INBOUND_CUTS.to_vec();
         cuts.retain(|(_, cut)| is_possible && !excluded.contains(liveness_check(*cut)));
+        let can_remove = self.has_family(Family::Membership) && self.has_kind(InboundCut::REMOVAL, nodes);
+        cuts.retain(|(_, cut)| can_remove || *cut != InboundCut::Removed);
         (!cuts.is_empty()).then(|| self.pick("inbound-cut", &cuts))
     }
 
@@ -277,10 +280,10 @@ impl<'a> Swarm<'a> {
         for &(family, percent, kinds) in tables::KINDS {
             // After a clock fault, nothing can be said of how long a lease has lasted.
             let is_useful = !(has_leases && family == Family::Clock) || self.is_required(family);
+            let mut rng = self.rng(&format!("with {}", kinds[0].1));
             let mut kinds = kinds.to_vec();
             kinds.retain(|(_, name)| is_useful && self.has_family(family) && is_possible(name));
-            let is_chosen =
-                self.is_required(family) || self.rng(&format!("with {family}")).random_ratio(percent, 100);
+            let is_chosen = self.is_required(family) || rng.random_ratio(percent, 100);
             offered.extend((!kinds.is_empty()).then(|| (is_chosen, self.some_of(family, kinds))));
         }
         let has_chosen = offered.iter().any(|(is_chosen, _)| *is_chosen);
@@ -324,7 +327,7 @@ impl<'a> Swarm<'a> {
 
     fn some_of(&self, family: Family, mut kinds: Vec<(u32, &str)>) -> Vec<String> {
         let mut rng = self.rng(&format!("kinds of {family}"));
-        let how_many = weighted(tables::KINDS_PER_FAMILY, &mut rng).min(kinds.len());
+        let how_many = weighted(tables::KINDS_PER_ROW, &mut rng).min(kinds.len());
         let mut chosen = Vec::new();
         for _ in 0..how_many {
             let name = weighted(&kinds, &mut rng);

@@ -43,14 +43,16 @@ pub const OPERATION_TIMEOUT_BOUNDS: (Duration, Duration) =
 /// The time that a system takes to choose a new leader, if its description does not say it.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
-/// Numbers of kinds of a family in one run.
-pub const KINDS_PER_FAMILY: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
+/// Numbers of kinds from a row of [`KINDS`] in one run.
+pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 
 /// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a leader.
 pub const OUTAGE_BUDGET: u8 = 30;
 
-/// Liveness checks. A system passes that of the leader with fewer of its options, so it is possible less often.
-pub const INBOUND_CUTS: &[(u32, InboundCut)] = &[(3, InboundCut::Leader), (1, InboundCut::Follower)];
+/// Liveness checks. A system passes that of the leader with fewer of its options, so it is possible less often. That of a removed
+/// node is mostly for options that allow no other.
+pub const INBOUND_CUTS: &[(u32, InboundCut)] =
+    &[(12, InboundCut::Leader), (4, InboundCut::Follower), (1, InboundCut::Removed)];
 
 /// Kinds of faults in most runs of the workload `lease`. They leave a leader with an old view of the leases, and let the clients renew them
 /// elsewhere. With more kinds, a lease that ends early showed less often in the simulator.
@@ -62,7 +64,8 @@ pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
 /// Families of faults that every system must tolerate. Descriptions name further ones.
 pub const FOR_EVERY_SYSTEM: &[Family] = &[Family::Partition, Family::Pause, Family::Kill, Family::Network];
 
-/// Each family with its chance in percent to be in a run, and its kinds. Commands to nodes hold the nemesis up, and limits on processors find little.
+/// Each family with its chance in percent to be in a run, and its kinds. The sequences that find most have rows of their own, to be in most runs:
+/// they hide little, as they never overlap with each other. Commands to nodes hold the nemesis up, and limits on processors find little.
 ///
 /// All are kinds that a correct system tolerates; `unless` in descriptions has the exceptions. Clocks that jump by hours
 /// are not among them: a system may then have forgotten a client, and execute its request again. Nor are flipped bits: a snapshot that only the
@@ -86,17 +89,8 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
             (2, "partition-client-replies:leader"),
         ],
     ),
-    (
-        Family::Pause,
-        80,
-        &[
-            (5, "pause:leader"),
-            (5, "pause-partitioned"),
-            (1, "pause:one"),
-            (1, "pause:minority"),
-            (1, "pause"),
-        ],
-    ),
+    (Family::Pause, 80, &[(1, "pause-partitioned")]),
+    (Family::Pause, 70, &[(5, "pause:leader"), (1, "pause:one"), (1, "pause:minority"), (1, "pause")]),
     (
         Family::Kill,
         70,
@@ -110,16 +104,12 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
             (1, "kill-rolling"),
         ],
     ),
+    (Family::PowerCut, 75, &[(1, "power-cut-staggered")]),
+    (Family::PowerCut, 70, &[(1, "power-cut-syncing")]),
     (
         Family::PowerCut,
-        70,
-        &[
-            (5, "power-cut-staggered"),
-            (3, "power-cut:all"),
-            (1, "power-cut:one"),
-            (1, "power-cut-plain:all"),
-            (1, "power-cut-torn:all"),
-        ],
+        40,
+        &[(3, "power-cut:all"), (1, "power-cut:one"), (1, "power-cut-plain:all"), (1, "power-cut-torn:all")],
     ),
     (
         Family::Network,
@@ -145,16 +135,8 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
         ],
     ),
     (Family::Application, 30, &[(1, "application"), (1, "application-failpoint")]),
-    (
-        Family::Membership,
-        50,
-        &[
-            (1, "membership"),
-            (1, "membership-remove"),
-            (2, "membership-partitioned"),
-            (1, "membership-transfer"),
-        ],
-    ),
+    (Family::Membership, 90, &[(1, "membership-partitioned")]),
+    (Family::Membership, 35, &[(1, "membership"), (1, "membership-remove"), (1, "membership-transfer")]),
     (Family::Resource, 20, &[(1, "resource-processor")]),
 ];
 

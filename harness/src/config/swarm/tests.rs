@@ -66,7 +66,7 @@ fn every_row_of_every_table_is_drawn() {
     let options = ["drift=9", "quorum=false", "quorum=true", "reads=lease", "reads=plain"].map(str::to_owned);
     assert_eq!(seen("", |config| config.option.clone()), BTreeSet::from(options));
     let inbound_cuts = |text: &str| seen(text, |config| vec![config.inbound_cut.name()]);
-    assert_eq!(inbound_cuts(""), BTreeSet::from(["leader", "follower"]));
+    assert_eq!(inbound_cuts(""), BTreeSet::from(["leader", "follower", "removed"]));
     for text in ["nodes = 2", "nemesis = ['kill']", "inbound-cut = 'none'"] {
         assert_eq!(inbound_cuts(text), BTreeSet::from(["none"]), "{text}");
     }
