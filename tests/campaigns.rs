@@ -141,6 +141,12 @@ fn a_run_that_fails_fast_stops_at_the_violation_that_it_names_and_records_that()
     let ends: Vec<u64> = ends.filter_map(|evidence| evidence["prefix_end"].as_u64()).collect();
     let named = stopped[0]["value"]["event"].as_u64().unwrap_or_else(|| panic!("{}", stopped[0]));
     assert!(ends.contains(&named), "the check of the whole history finds the same: {named} in {ends:?}");
+
+    // The next step begins with as much of the run as has happened.
+    let shrink = "shrink labrys-runs/latest --runs 2 --reproduction-seeds 3 --json";
+    let shrunk = common::run(directory.path(), shrink).expect_code(0).expect_words(&[" of 3 fails"]).json();
+    let stopped_s = stopped[0]["time_ns"].as_f64().unwrap() / 1e9;
+    assert!(shrunk["before"]["simulated_s"].as_f64().unwrap() < stopped_s + 10.0, "{shrunk:#}");
 }
 
 #[test]

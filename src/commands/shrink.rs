@@ -1,13 +1,15 @@
 //! `labrys shrink`: reduces a failing run to a smaller simulated run that fails the same way, and writes it to a file.
 
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
 use labrys_harness::config::{SIMULATOR, TestConfig, TestOptions};
+use labrys_harness::faults::planned;
+use labrys_history::{Process, ReadOptions, read_history};
 use labrys_nemesis::FaultList;
 use labrys_simulation::failure::Failure as Violation;
-use labrys_simulation::shrink::{Limits, Reproduction, Shrunk, Size, reproduce, shrink};
+use labrys_simulation::shrink::{Limits, Shrunk, Size, reproductions, shrink};
 use serde_json::{Value, json};
 
 use super::sim::{described, failure};
@@ -30,6 +32,8 @@ Exit codes: 0 written, 2 the run does not fail in the simulator, 254 wrong usage
 
 const DOES_NOT_FAIL: u8 = 2;
 const REPRODUCTION_SEEDS: u64 = 20;
+/// A simulated run may need so much longer for a violation than the real one.
+const LATER: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -50,7 +54,7 @@ pub struct Arguments {
     #[arg(long, value_name = "N", default_value_t = Limits::default().seeds,
         value_parser = clap::value_parser!(u64).range(1..))]
     seeds_per_step: u64,
-    /// Number of seeds with which the faults of a real run, and those of the result, are simulated
+    /// Number of seeds with which the faults of the result are simulated, and those of a real run at most
     #[arg(long, value_name = "N", default_value_t = REPRODUCTION_SEEDS, value_parser = clap::value_parser!(u64).range(1..))]
     reproduction_seeds: u64,
     /// File to write; the picture gets the same name with .svg [default: shrunk.toml in the run directory, or in this directory]
@@ -82,13 +86,10 @@ pub fn run(arguments: &Arguments) -> Outcome {
     property.map_or(Ok(()), check_name).map_err(Failure::usage)?;
     let started = Instant::now();
     if was_real {
-        let reproduced = reproduce(&config, property, arguments.reproduction_seeds).map_err(failure)?;
-        eprintln!(
-            "the faults of the real run, simulated: {} of {} seeds fail",
-            reproduced.failed.len(),
-            reproduced.runs
-        );
-        config = reproduced.failed.into_iter().next().map_or(config, |(failed, _)| failed);
+        let beginning = arguments.from.as_deref().and_then(|directory| until_stopped(&config, directory));
+        let candidates: Vec<&TestConfig> = beginning.iter().chain([&config]).collect();
+        let failing = first_failing(&candidates, property, arguments.reproduction_seeds).map_err(failure)?;
+        config = failing.unwrap_or(config);
     }
     let limits = Limits { runs: arguments.runs, seeds: arguments.seeds_per_step };
     // A step that leaves an option out has the same size as the one before.
@@ -104,9 +105,43 @@ pub fn run(arguments: &Arguments) -> Outcome {
         return Ok(DOES_NOT_FAIL);
     };
     let wall_s = started.elapsed().as_secs_f64();
-    let again = reproduce(&shrunk.config, Some(&shrunk.failure.of), arguments.reproduction_seeds);
-    let again = again.map_err(failure)?;
-    written(arguments, &shrunk, &again, wall_s)
+    let mut failed = 0;
+    for (_, run) in
+        (0..arguments.reproduction_seeds).zip(reproductions(&shrunk.config, Some(&shrunk.failure.of)))
+    {
+        failed += u64::from(run.map_err(failure)?.is_some());
+    }
+    written(arguments, &shrunk, failed, wall_s)
+}
+
+/// The first of these forms of a real run that fails in the simulator, with the first of so many seeds with which it does.
+fn first_failing(
+    candidates: &[&TestConfig],
+    property: Option<&str>,
+    seeds: u64,
+) -> anyhow::Result<Option<TestConfig>> {
+    for config in candidates {
+        eprintln!("simulating {} of the real run", humantime::format_duration(config.time_limit));
+        for (number, run) in (1..=seeds).zip(reproductions(config, property)) {
+            let run = run?;
+            eprintln!("seed {number} of {seeds} {}", if run.is_some() { "fails" } else { "does not fail" });
+            if run.is_some() {
+                return Ok(run);
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// As much of the run in `directory` as happened until `--fail-fast` stopped it. `None` also if its history cannot be read: all of it will do.
+fn until_stopped(config: &TestConfig, directory: &Path) -> Option<TestConfig> {
+    let history = read_history(directory.join("history.jsonl"), ReadOptions::default()).ok()?.history;
+    let stopped = history.named(Process::OBSERVER).find(|event| &*event.f == "stopped-early")?;
+    let ends_ms =
+        planned(config).ok()?.faults.into_iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
+    let last_ms = ends_ms.fold(stopped.time_ns / 1_000_000, u64::max);
+    let time_limit = Duration::from_secs(last_ms.div_ceil(1_000)) + LATER;
+    (time_limit < config.time_limit).then(|| TestConfig { time_limit, ..config.clone() })
 }
 
 /// Refuses an unknown name: no run would violate it.
@@ -143,7 +178,8 @@ fn given(arguments: &Arguments) -> anyhow::Result<(TestConfig, bool)> {
     Ok((run_of(&options, seed)?.0, was_real))
 }
 
-fn written(arguments: &Arguments, shrunk: &Shrunk, again: &Reproduction, wall_s: f64) -> Outcome {
+/// `failed` is the number of `--reproduction-seeds` with which the result fails.
+fn written(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f64) -> Outcome {
     let directory = arguments.from.as_deref().filter(|from| from.is_dir()).unwrap_or(Path::new("."));
     let file = arguments.file.clone().unwrap_or_else(|| directory.join("shrunk.toml"));
     write_file(&file, shrunk.to_toml())?;
@@ -159,8 +195,8 @@ fn written(arguments: &Arguments, shrunk: &Shrunk, again: &Reproduction, wall_s:
         file.display(),
         picture.display()
     );
-    let failed = again.failed.len();
-    eprintln!("the same faults with other seeds: {failed} of {} runs fail in the same way", again.runs);
+    let seeds = arguments.reproduction_seeds;
+    eprintln!("the same faults with other seeds: {failed} of {seeds} runs fail in the same way");
     eprintln!("repeat  labrys test {}", file.display());
     if arguments.json {
         print_json(&json!({
@@ -174,8 +210,8 @@ fn written(arguments: &Arguments, shrunk: &Shrunk, again: &Reproduction, wall_s:
             "runs": shrunk.runs,
             "is_minimal": shrunk.is_minimal,
             // With so many seeds of `reproductions`, the faults of the result fail the same way.
-            "reproduced": again.failed.len(),
-            "reproductions": again.runs,
+            "reproduced": failed,
+            "reproductions": seeds,
             "wall_s": wall_s,
         }))?;
     }

@@ -182,27 +182,19 @@ fn last_ms(simulated: &Simulated) -> u64 {
     last.map_or(0, |event| event.time_ns.div_ceil(1_000_000))
 }
 
-/// How surely a schedule fails: of what else happens at the same time, much hangs on the seed.
-#[derive(Debug)]
-pub struct Reproduction {
-    /// The runs that failed, and by what.
-    pub failed: Vec<(TestConfig, Failure)>,
-    /// Of how many, each with a seed of its own.
-    pub runs: u64,
-}
-
-/// Runs a schedule with `runs` seeds, the first of them its own. `of` says what counts as a failure; without it, any does.
-pub fn reproduce(config: &TestConfig, of: Option<&str>, runs: u64) -> anyhow::Result<Reproduction> {
-    let mut failed = Vec::new();
-    for attempt in 0..runs {
+/// Runs a schedule with one seed after the other, the first of them its own: of what else happens at the same time, much hangs on the seed. An
+/// item is the run, if it fails. `of` says what counts as a failure; without it, any does.
+pub fn reproductions(
+    config: &TestConfig,
+    of: Option<&str>,
+) -> impl Iterator<Item = anyhow::Result<Option<TestConfig>>> {
+    (0..).map(move |attempt| {
         let mut config = config.clone();
         if attempt > 0 {
             config.seed = small(config.seed.fork("reproduction").fork_index(attempt));
         }
-        let simulated = simulate(&config)?;
-        failed.extend(Failure::first_of(&simulated.verdict, of).map(|failure| (config, failure)));
-    }
-    Ok(Reproduction { failed, runs })
+        Ok(Failure::first_of(&simulate(&config)?.verdict, of).map(|_| config))
+    })
 }
 
 /// There are no more runs.
