@@ -255,8 +255,8 @@ fn list(files: &[&DefectFile], arguments: &Arguments) -> Outcome {
         println!("{}\n    {}", file.name(), file.defect.describe());
         println!("    exposed by: {}", file.exposed_by());
         println!(
-            "    real nodes: {real}; simulator: {}",
-            file.not_simulated().map_or("yes".to_owned(), |why| format!("no, it {why}"))
+            "    campaign on real nodes: {real}; in the simulator: {}",
+            file.not_simulated().map_or("yes".to_owned(), |why| format!("no, because {why}"))
         );
     }
     Ok(0)
