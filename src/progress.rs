@@ -19,7 +19,7 @@ pub async fn show(mut updates: watch::Receiver<Progress>) {
     if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg}") {
         bar.set_style(style);
     }
-    let mut phase = None;
+    let (mut phase, mut warned) = (None, 0);
     let mut ticker = tokio::time::interval(if terminal { REDRAW } else { PRINT });
     loop {
         tokio::select! {
@@ -27,6 +27,9 @@ pub async fn show(mut updates: watch::Receiver<Progress>) {
                 if changed.is_err() {
                     break;
                 }
+                let warnings = updates.borrow().warnings[warned..].to_vec();
+                warned += warnings.len();
+                warnings.iter().for_each(|warning| bar.suspend(|| eprintln!("labrys: warning: {warning}")));
                 let new = updates.borrow().phase;
                 if phase != Some(new) {
                     phase = Some(new);

@@ -4,13 +4,14 @@
 //! | `f` | value | says |
 //! | --- | --- | --- |
 //! | `leader` | `{"node": "n1", "term": 5}` | node n1 is leader of term 5 (it said so itself) |
+//! | `primary` | `{"node": "n1"}` | n1, of a system that shows no terms, has begun to lead (it said so itself); only reports read it |
 //! | `digest` | `{"node": "n1", "applied": 123, "digest": "9f86…"}` | n1's state has that digest after the entry with index 123 |
 //! | `exit` | `{"node": "n1", "status": "exit 101", "expected": false, "log": ["…"]}` | n1's process ended; `expected` if the harness ended it; the last lines of its log, and `log-file`, where that is in the run directory. With `"environment": "its disk is full"` the environment was to blame, not the node |
 //! | `recovery` | `{"recovered": true, "what": "…", "after_ms": 812}` | whether the system came back when all faults were undone, in words, and how long it took if it did |
 //! | `liveness` | `{"passed": true, "what": "…"}` | whether the system, once it had recovered, passed a liveness check, in words |
 //! | `final-reads` | `{"recovered": true}` | from here on clients only read what is there, after a recovery or without one |
 //! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log says that an invariant of its own is broken |
-//! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault that waited in vain: for an event, in words, or for a busy nemesis |
+//! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault that waited in vain: for an event, in words, or for the nemesis, which was busy or had spent the outage budget |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | how far n1's clock is ahead of the machine's, as it reads them itself |
 //!
 //! Events of the observer with other functions are for other readers and are passed over. One with these functions and

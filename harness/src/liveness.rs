@@ -65,7 +65,14 @@ pub(crate) async fn liveness(
     };
     let seconds = begin.elapsed().as_secs_f64();
     let what = match &leader {
-        Some(leader) => format!("{}, and {leader} led after {seconds:.1} s", cut.in_words(&node)),
+        Some(leader) if is_of_leader => {
+            format!("{}, and {leader} led after {seconds:.1} s", cut.in_words(&node))
+        }
+        Some(leader) => format!(
+            "{}, and {leader} stayed the leader for {:.1} s",
+            cut.in_words(&node),
+            stable.as_secs_f64()
+        ),
         None => format!("{} within {seconds:.0} s. See docs/faults.md#liveness", cut.failure(&node)),
     };
     Ok(Some(outcome(leader.is_some(), what)))

@@ -47,6 +47,8 @@ pub struct Progress {
     pub leaders: Vec<String>,
     /// Faults that are applied now, in words.
     pub faults: Vec<String>,
+    /// What was asked for, and the run will not do. Known when the clients start.
+    pub warnings: Vec<String>,
 }
 
 impl fmt::Display for Progress {

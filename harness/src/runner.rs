@@ -22,7 +22,8 @@ use tokio::task::JoinHandle;
 use crate::config::{ConfigError, InboundCut, TestConfig};
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
-    FaultDriver, FaultLink, NemesisProcess, NemesisSetup, PlannedFaults, Unmet, planned, unplanned_faults,
+    FaultDriver, FaultLink, NemesisProcess, NemesisSetup, OutageBudget, PlannedFaults, Unmet, planned,
+    unplanned_faults,
 };
 use crate::interpreter::{
     Counters, Equipment, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
@@ -51,7 +52,7 @@ pub struct RunOutcome {
     pub verdict: Verdict,
     /// Why the clients were stopped before their time, if the run itself stopped them.
     pub stopped_early: Option<String>,
-    /// What went wrong without costing the verdict: a teardown that failed, a kind of fault that could not be planned.
+    /// What went wrong without costing the verdict: a teardown that failed, a trigger that did not occur.
     pub warnings: Vec<String>,
 }
 
@@ -103,7 +104,6 @@ async fn run_on(
         progress.send_modify(|progress| progress.phase = phase);
     };
     let mut warnings = unplanned_faults(config)?;
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     enter(Phase::Starting);
     set_up_and_start(&rig.cluster, config.recovery_timeout).await?;
     rig.cluster.start_clients(config.threads()).await;
@@ -118,6 +118,9 @@ async fn run_on(
         let workload = &config.workload;
         warnings.push(format!("--fail-fast has no effect: a run of `{workload}` is checked only at its end"));
     }
+    // Not with the outcome: the run may take hours.
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    progress.send_modify(|progress| progress.warnings = std::mem::take(&mut warnings));
     enter(Phase::Running);
     let reporter = tokio::spawn(report_progress(
         progress.clone(),
@@ -217,7 +220,8 @@ impl Stage {
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
         let steps = PlannedFaults::new(&schedule, ends_ms, Arc::new(move || cluster.signals()))
             // A user's list of faults may need each of them.
-            .skipping_late(config.faults.0.is_empty());
+            .skipping_late(config.faults.0.is_empty())
+            .within(OutageBudget::of(config));
         let unmet = steps.unmet();
         Ok(Stage {
             recorder,

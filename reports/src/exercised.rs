@@ -2,10 +2,10 @@
 
 use labrys_checker::invariants::seconds_with_success;
 
-use crate::describe::count;
+use crate::describe::{clean, count};
 use crate::facts::Facts;
 
-/// Lines for a terminal about a run of the harness: how long the system worked, and, if there were faults, what was exercised how often, and which
+/// Lines about a run of the harness: how long the system worked, and, if there were faults, what was exercised how often, and which
 /// option exercises the rest. O(n log n) for n operations.
 pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let Some((working_s, all_s)) = seconds_with_success(facts.inputs.history) else { return Vec::new() };
@@ -18,15 +18,30 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let shows_leader = !facts.leaders.is_empty();
     let has_reads = facts.operations.iter().any(|operation| operation.f() == "read");
     let parts = [
-        (shows_leader, changes_ns.len() as u64, "changes of the leader", "--nemesis kill:leader"),
-        (shows_leader && has_reads, reads_at(&changes_ns, facts), "reads at such a moment", "--rate 1000"),
-        (true, facts.outcomes()[2], "unknown outcomes", "--nemesis partition-client-replies:leader"),
+        (
+            shows_leader,
+            changes_ns.len() as u64,
+            "changes of the leader",
+            "if the system has failover, add kill:leader to --nemesis",
+        ),
+        (
+            !changes_ns.is_empty() && has_reads,
+            reads_at(&changes_ns, facts),
+            "reads during a change",
+            "raise --rate",
+        ),
+        (true, facts.outcomes()[2], "unknown outcomes", "add partition-client-replies:leader to --nemesis"),
     ];
     let known = || parts.iter().filter(|(is_known, ..)| *is_known);
     let seen = known().filter(|(_, number, ..)| *number > 0);
     let seen: Vec<String> = seen.map(|(_, number, what, _)| format!("{what}: {}", count(*number))).collect();
     let missing = known().filter(|(_, number, ..)| *number == 0);
-    let missing: Vec<String> = missing.map(|(.., what, option)| format!("{what} (try {option})")).collect();
+    let mut missing: Vec<String> = missing.map(|(.., what, remedy)| format!("{what} ({remedy})")).collect();
+    let without_effect = facts.coverage.iter().filter(|(_, coverage)| coverage.took_effect == 0);
+    missing
+        .extend(without_effect.map(|(kind, _)| {
+            format!("{} faults (none took effect; try a longer --time-limit)", clean(kind))
+        }));
     lines.extend((!seen.is_empty()).then(|| seen.join(", ")));
     lines.extend((!missing.is_empty()).then(|| format!("not exercised: {}", missing.join(", "))));
     lines

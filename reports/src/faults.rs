@@ -168,7 +168,7 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Obser
     for event in history.named(Process::OBSERVER) {
         let (time_ns, value) = (event.time_ns, &event.value);
         match &*event.f {
-            "leader" => {
+            "leader" | "primary" => {
                 let node = plain(value.get("node").unwrap_or(value));
                 leaders.push(Leader { time_ns, node, term: value.get("term").and_then(Value::as_int) });
             }

@@ -453,14 +453,12 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         }
         out.push('\n');
     }
-    for (kind, coverage) in facts.coverage.iter().filter(|(_, coverage)| coverage.not_injected > 0) {
-        let number = plural(coverage.not_injected, "fault");
-        let what = if coverage.not_injected == 1 {
-            "was not injected: its trigger did not occur, or the nemesis was busy"
-        } else {
-            "were not injected: their triggers did not occur, or the nemesis was busy"
-        };
-        let _ = writeln!(out, "  {:width$} {number:>12} {what}", tame(kind));
+    let left_out = facts.coverage.iter().filter(|(_, coverage)| coverage.not_injected > 0);
+    let left_out: Vec<String> =
+        left_out.map(|(kind, coverage)| format!("{} {}", count(coverage.not_injected), tame(kind))).collect();
+    if !left_out.is_empty() {
+        let why = "the nemesis was busy, --outage-budget was spent, or a trigger did not occur";
+        let _ = writeln!(out, "  not injected: {} ({why})", left_out.join(", "));
     }
     if let Some(recovery_ms) = facts.recovery_ms.filter(|_| !facts.faults.is_empty()) {
         let _ = writeln!(out, "  recovered {} after the last fault was undone", milliseconds(recovery_ms));

@@ -61,6 +61,9 @@ Examples:
 Fault kinds; each can have a target, e.g. kill:leader or pause:\"one of followers\" (see docs/faults.md):
 ";
 
+/// `docs/results.md` has what so many runs find.
+const ENOUGH_FOR_COMMON_BUGS: usize = 10;
+
 #[derive(clap::Args)]
 pub struct Arguments {
     /// TOML file with any of the options of this command
@@ -127,6 +130,7 @@ fn run_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
         print_drawn(&options, &config, &system);
         return repeated(&config, &system, count, json, pipeline);
     }
+    let mut valid = Vec::new();
     for number in 0..arguments.test_count {
         if arguments.test_count > 1 {
             eprintln!("run {} of {}", number + 1, arguments.test_count);
@@ -134,11 +138,32 @@ fn run_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
         let (config, system) = run_of(&options, Seed(first.0 + number)).map_err(Failure::usage)?;
         print_drawn(&options, &config, &system);
         match one_run(&config, &system, json, pipeline)? {
-            Ran { exit_code: 0, was_asked_to_end: false } => {}
+            Ran { exit_code: 0, was_asked_to_end: false } => valid.push(config),
             Ran { exit_code, .. } => return Ok(exit_code),
         }
     }
+    print_worth(&options, &valid, &system);
     Ok(0)
+}
+
+/// After runs that were all valid: what their seeds have left out, and how to test more.
+fn print_worth(options: &TestOptions, runs: &[TestConfig], system: &System) {
+    if let [first, .., last] = runs {
+        println!("\nall {} runs were valid: seeds {} to {}", runs.len(), first.seed, last.seed);
+    }
+    if options.swarm != Some(true) {
+        return;
+    }
+    let given = options.clone().or(system.description.defaults.clone());
+    let not_drawn = swarm::not_drawn(&given, runs, &system.description);
+    if !not_drawn.is_empty() {
+        println!("not drawn: {}", not_drawn.join("; "));
+    }
+    if runs.len() < ENOUGH_FOR_COMMON_BUGS {
+        println!(
+            "next    add --test-count {ENOUGH_FOR_COMMON_BUGS}: each seed draws other faults, clients and options"
+        );
+    }
 }
 
 /// Refuses several runs where one command makes only one, or where their seeds would be too large. `config` is that of the first run.

@@ -49,7 +49,7 @@ pub struct KindCoverage {
     /// Faults that took effect.
     #[serde(alias = "bit")]
     pub took_effect: u64,
-    /// Faults that were not injected, because their trigger did not occur, or the nemesis was busy until their end.
+    /// Faults that were not injected, because their trigger did not occur, the nemesis was busy until their end, or the outage budget was spent.
     #[serde(alias = "never-came")]
     pub not_injected: u64,
     /// Time in which at least one was active, in milliseconds.

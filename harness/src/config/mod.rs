@@ -208,7 +208,8 @@ options! {
     fault_free_every [was "quiet-every"]: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::from_secs(30);
     /// Largest share of the time, in percent, in which planned faults may leave the cluster without a majority or a leader. Longer ones are
-    /// shortened or left out. 100: no limit
+    /// shortened or left out; one with several steps is planned whole or not at all. On real nodes, faults also rest while more of the seconds have
+    /// had no successful operation. 100: no limit
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     outage_budget: u8 = |_| 100;
     /// Fault families that must take effect at least once each; otherwise the verdict is unknown. `all`: every family in this
@@ -242,9 +243,9 @@ options! {
     /// How long the cluster may take to start, and to recover after the faults are undone
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
-    /// Liveness check after the recovery: this node sends but receives nothing, and the others must have a leader. Needs three nodes that
+    /// Liveness check after the recovery: the node with this role sends but receives nothing, and the others must have a leader. Needs three nodes that
     /// say who leads
-    [value_name = "NODE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
+    [value_name = "ROLE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
     /// What clock faults change: own (the system's own clock, if it has one) or libfaketime (the wall clock of its process)
     [value_name = "MEANS", value_enum] clock_by: ClockBy = |_| ClockBy::Own;
     /// What the verdict rests on
@@ -265,7 +266,7 @@ options! {
     /// Smallest share of the operations, in percent, that must succeed. A failed cas, acquire or release does not count. 0: no limit
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     min_success_percent: u8 = |_| 0;
-    /// Stop the clients at the first violation of the workload's model
+    /// Stop the clients at the first violation of the workload's model. Transactions and accounts are checked only at the end
     [value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true"]
     fail_fast: bool = |_| false;
     /// Enable a known bug of the system, to test Labrys; repeatable. `labrys defects --list` has the names

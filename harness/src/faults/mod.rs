@@ -4,11 +4,13 @@
 //! A planned fault is two operations of the nemesis thread, `apply` and `undo`; what is planned is symbolic, and is resolved
 //! to nodes when its `apply` is carried out.
 
+mod budget;
 mod driver;
 mod generator;
 mod link;
 mod planned;
 
+pub(crate) use budget::OutageBudget;
 pub use driver::{FaultDriver, NemesisSetup, describe};
 pub use generator::{Action, PlannedFaults, Signals, Unmet, operation, step_of};
 pub(crate) use link::{FaultLink, NemesisProcess};

@@ -11,6 +11,10 @@ pub enum Observation {
         node: String,
         term: u64,
     },
+    // The node of a system without terms says that it leads, after another one or as the first.
+    Primary {
+        node: String,
+    },
     // The node's state has this digest after this log index. Equal states have equal ones.
     Digest {
         node: String,
@@ -47,6 +51,7 @@ impl Observation {
             Observation::Leader { node, term } => {
                 ("leader", vec![("node", text(node)), ("term", integer(*term))])
             }
+            Observation::Primary { node } => ("primary", vec![("node", text(node))]),
             Observation::Digest { node, applied, digest } => {
                 let (applied, digest) = (("applied", integer(*applied)), ("digest", text(digest)));
                 ("digest", vec![("node", text(node)), applied, digest])

@@ -56,6 +56,8 @@ struct Shared {
     views: Mutex<Vec<Option<View>>>,
     /// The newest term in which anybody was known to lead, by himself or by others.
     newest_term_led: AtomicU64,
+    /// In a system without terms: the node that began to lead last.
+    primary: Mutex<Option<usize>>,
     seen: Mutex<Vec<Observation>>,
     failure: Mutex<Option<anyhow::Error>>,
     /// The common index; 0: none yet.
@@ -95,6 +97,7 @@ impl Watcher {
         let shared = Arc::new(Shared {
             views: Mutex::new(vec![None; names.len()]),
             newest_term_led: AtomicU64::new(0),
+            primary: Mutex::default(),
             seen: Mutex::default(),
             failure: Mutex::default(),
             compare_at: AtomicU64::new(0),
@@ -219,14 +222,11 @@ impl Watch {
     fn note(&mut self, status: NodeStatus, asked: Option<u64>) {
         let leads = status.leads();
         let (at, applied) = (Instant::now(), status.applied);
-        {
-            let mut views = lock(&self.shared.views);
-            let unchanged_since =
-                views[self.node].filter(|last| last.applied == applied).map(|last| last.moved_at);
-            let moved_at = unchanged_since.unwrap_or(at);
-            let (term, log) = (status.term, status.log);
-            views[self.node] = Some(View { at, leads, term, applied, log, moved_at, answers: true });
-        }
+        let last = lock(&self.shared.views)[self.node];
+        let moved_at = last.filter(|last| last.applied == applied).map_or(at, |last| last.moved_at);
+        let (term, log) = (status.term, status.log);
+        lock(&self.shared.views)[self.node] =
+            Some(View { at, leads, term, applied, log, moved_at, answers: true });
         self.shared.newest_term_led.fetch_max(status.newest_term_led, Ordering::Relaxed);
         let mut seen = Vec::new();
         let clock = self.clock.as_mut().zip(status.uptime_ms);
@@ -236,6 +236,11 @@ impl Watch {
         let now = leads.then_some(status.term);
         let led = now.into_iter().chain(status.led_terms).filter(|term| *term > 0);
         seen.extend(led.map(|term| Observation::Leader { node: self.name.clone(), term }));
+        // A command that asks a node fails also if that is only paused. And in a split, two nodes lead for long.
+        let begins_to_lead = leads && term == 0 && !last.is_some_and(|last| last.leads);
+        if begins_to_lead && lock(&self.shared.primary).replace(self.node) != Some(self.node) {
+            seen.push(Observation::Primary { node: self.name.clone() });
+        }
         if let (Some(index), Some(found)) = (asked, status.digest) {
             seen.push(digest(&self.name, index, found));
             self.compared_at = index;

@@ -69,6 +69,7 @@ pub(super) fn exercised(facts: &Facts<'_>) -> Markup {
                 (checks(facts))
             }
             (faults(facts))
+            @for line in crate::exercised::lines(facts) { p { (line) } }
         }
     }
 }

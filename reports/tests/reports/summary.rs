@@ -74,6 +74,26 @@ fn a_run_without_faults_says_in_how_many_seconds_operations_succeeded() {
 }
 
 #[test]
+fn a_leader_that_stays_is_not_exercised_also_if_the_system_shows_no_terms() {
+    let with_primaries = |most: usize| {
+        let mut run = valid_run();
+        let mut events = run.history.events().to_vec();
+        for (number, event) in events.iter_mut().filter(|event| &*event.f == "leader").enumerate() {
+            event.f = if number < most { "primary" } else { "other" }.into();
+        }
+        run.history = History::from_validated(events);
+        text(&run.inputs(), None, Colour::Never)
+    };
+    let (one, three) = (with_primaries(1), with_primaries(3));
+    assert!(
+        one.contains("not exercised: changes of the leader (if the system has failover, add kill:leader"),
+        "{one}"
+    );
+    assert!(!one.contains("--rate"), "no rate helps without a change: {one}");
+    assert!(three.contains("  changes of the leader: 2, reads during a change: "), "{three}");
+}
+
+#[test]
 fn an_empty_history_is_unknown_and_says_so() {
     let (history, run) = (History::default(), RunDescription::default());
     let verdict =

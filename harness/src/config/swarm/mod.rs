@@ -25,6 +25,7 @@ use super::{
     ATTACHED, ClockBy, Concurrency, InboundCut, NETNS, SIMULATOR, SSH, SimulationOptions, TestConfig,
     TestOptions, is_level_of, joined,
 };
+use crate::faults::planned;
 use crate::system::{Choice, Condition, Description};
 
 /// The options that [`drawn`] sets, and those whose default depends on these, by their names on the command line.
@@ -82,6 +83,27 @@ pub fn in_words(given: &TestOptions, config: &TestConfig) -> String {
     let options = config.option.iter().map(|option| ("option", !is_given(given, option), option.clone()));
     let drawn = flags.into_iter().chain(options).filter(|(_, is_drawn, _)| *is_drawn);
     drawn.map(|(name, _, value)| format!("--{name} {value}")).collect::<Vec<_>>().join(" ")
+}
+
+/// The workloads, and the families of faults, that seeds can draw and that none of `runs` has: one phrase for each of the two, unless it is given or complete.
+pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Description) -> Vec<String> {
+    let workloads = description.workloads.iter().filter(|name| {
+        given.workload.is_none() && weight_of(name) > 0 && runs.iter().all(|run| run.workload != **name)
+    });
+    let faults = runs.iter().filter_map(|run| planned(run).ok()).flat_map(|schedule| schedule.faults);
+    let had: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
+    let is_planned = given.nemesis.is_none() && given.faults.is_none();
+    let offered: BTreeSet<Family> =
+        tables::FOR_EVERY_SYSTEM.iter().chain(&description.faults).copied().collect();
+    let families = offered.difference(&had).filter(|_| is_planned).map(Family::to_string);
+    let lists = [("workloads", workloads.cloned().collect::<Vec<_>>()), ("faults", families.collect())];
+    let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
+    lists.map(|(what, names)| format!("{what} {}", names.join(", "))).collect()
+}
+
+/// The share of a workload in the runs.
+fn weight_of(workload: &str) -> u32 {
+    labrys_workloads::entry(workload).map_or(1, |entry| entry.weight)
 }
 
 /// Whether the user has chosen a value for the option of the system that `option` (`NAME=VALUE`) names.
@@ -208,10 +230,9 @@ impl<'a> Swarm<'a> {
     /// One of those that the system offers. Seeds that follow each other take them in turn: most bugs show with one workload only, and ten
     /// independent draws would leave out a given one of these in a third of the cases.
     fn workload(&self) -> Option<String> {
-        let weight = |name: &String| labrys_workloads::entry(name).map_or(1, |entry| entry.weight);
         let may_compact = self.may_compact() && self.description.workloads.len() > 1;
         let names = self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
-        let choices: Vec<(u32, &String)> = names.map(|name| (weight(name), name)).collect();
+        let choices: Vec<(u32, &String)> = names.map(|name| (weight_of(name), name)).collect();
         in_turn(&choices, self.turn).or(choices.first().map(|(_, name)| *name)).cloned()
     }
 

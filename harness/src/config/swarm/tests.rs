@@ -49,6 +49,20 @@ fn a_seed_always_draws_the_same_and_another_one_something_else() {
     }
 }
 
+#[test]
+fn what_no_run_has_drawn_is_named_unless_it_is_given() {
+    let description = Description::parse(SYSTEM, Path::new("system.toml")).expect("a description");
+    let one = [resolved("workload = 'lease'\nnemesis = ['kill', 'clock', 'disk', 'pause-partitioned']", 1)];
+    let expected =
+        ["workloads register, watch", "faults network, power-cut, application, membership, resource"];
+    let sorted = |phrase: &str| phrase.split([' ', ',']).map(str::to_owned).collect::<BTreeSet<_>>();
+    let named = not_drawn(&given(""), &one, &description);
+    assert!(named.iter().map(|phrase| sorted(phrase)).eq(expected.map(sorted)), "{named:?}");
+    assert_eq!(not_drawn(&given("nemesis = ['kill']"), &one, &description), [expected[0]]);
+    let many: Vec<TestConfig> = (0..50).map(|seed| resolved("", seed)).collect();
+    assert_eq!(not_drawn(&given(""), &many, &description), Vec::<String>::new());
+}
+
 fn families(config: &TestConfig) -> Vec<Family> {
     config.fault_kinds().expect("known kinds").iter().filter_map(FaultKind::family).collect()
 }

@@ -10,6 +10,7 @@ use labrys_workloads::generator::{
     BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, Thread, nemesis,
 };
 
+use super::budget::OutageBudget;
 use crate::process::lock;
 use crate::system::ClusterSignals;
 
@@ -36,7 +37,8 @@ impl Action {
 pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
 
 /// A schedule, as operations of the nemesis thread: each fault is applied at its time and undone at the end of its duration.
-/// If the nemesis falls behind, its operations come as soon as it is free, in order; but see [`PlannedFaults::skipping_late`].
+/// If the nemesis falls behind, its operations come as soon as it is free, in order; but see [`PlannedFaults::skipping_late`] and
+/// [`PlannedFaults::within`].
 ///
 /// A fault that waits for something is applied when that is so, and undone its duration later, or when it is so no more if that is
 /// what it waited for. Whether it is so is looked at every 10 ms. It ends with the run at the latest, and does not begin if less than a
@@ -58,6 +60,8 @@ pub struct PlannedFaults {
     checks_at_ns: u64,
     ends_ns: u64,
     skips_late: bool,
+    /// Whether the outage budget was spent when that was looked at last.
+    rests: bool,
 }
 
 const NANOSECONDS_PER_MILLISECOND: u64 = 1_000_000;
@@ -90,6 +94,7 @@ struct Tally {
     ended: u64,
     /// The faults that could not be undone, since that was looked at last.
     not_undone: Vec<u64>,
+    budget: Option<OutageBudget>,
 }
 
 /// The faults that still wait, waited in vain, or were skipped.
@@ -144,6 +149,7 @@ impl PlannedFaults {
             checks_at_ns: 0,
             ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
             skips_late: false,
+            rests: false,
         }
     }
 
@@ -153,8 +159,33 @@ impl PlannedFaults {
         PlannedFaults { skips_late, ..self }
     }
 
-    fn skip_late(&mut self, now_ns: u64) {
-        while let Some(fault) = self.next_to_apply().filter(|fault| self.is_late(fault, now_ns)).cloned() {
+    /// While `budget` is spent, no fault is active: those that are, are undone early, and those that are due are skipped.
+    pub(crate) fn within(self, budget: Option<OutageBudget>) -> PlannedFaults {
+        lock(&self.tally).budget = budget;
+        self
+    }
+
+    /// Begins or ends a rest. The result is when that can happen next, without a success.
+    fn check_budget(&mut self, now_ns: u64) -> Option<u64> {
+        let budget = lock(&self.tally).budget?;
+        let rested = std::mem::replace(&mut self.rests, budget.is_spent(now_ns));
+        if self.rests && !rested {
+            let steps = self.steps.iter().filter_map(|(_, op)| step_of(&op.value));
+            let later: BTreeSet<u64> =
+                steps.filter(|(_, action)| *action == Action::Apply).map(|(id, _)| id).collect();
+            for (at_ns, op) in &mut self.steps {
+                if step_of(&op.value).is_some_and(|(id, _)| !later.contains(&id)) {
+                    *at_ns = now_ns.min(*at_ns);
+                }
+            }
+            // Stable: to undo a change of the members, the partition that was to end before it must have ended.
+            self.steps.make_contiguous().sort_by_key(|(at_ns, _)| *at_ns);
+        }
+        Some(OutageBudget::next_second_ns(now_ns))
+    }
+
+    fn skip(&mut self, now_ns: u64) {
+        while let Some(fault) = self.next_to_apply().filter(|fault| self.is_skipped(fault, now_ns)).cloned() {
             self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| id != fault.id));
             lock(&self.unmet.0).insert(fault.id, fault);
         }
@@ -165,9 +196,10 @@ impl PlannedFaults {
         self.all.get(&id).filter(|_| action == Action::Apply)
     }
 
-    fn is_late(&self, fault: &Scheduled, now_ns: u64) -> bool {
+    fn is_skipped(&self, fault: &Scheduled, now_ns: u64) -> bool {
         let at_ns = fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND);
-        fault.trigger.is_none() && now_ns.saturating_sub(at_ns) > duration_ns(fault).saturating_add(LATE_NS)
+        let is_late = now_ns.saturating_sub(at_ns) > duration_ns(fault).saturating_add(LATE_NS);
+        fault.trigger.is_none() && now_ns >= at_ns && (self.rests || (self.skips_late && is_late))
     }
 
     /// Those that still wait, live.
@@ -289,11 +321,10 @@ impl Generator for PlannedFaults {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         self.check_triggers(context.time_ns);
         self.try_again(context.time_ns);
-        if self.skips_late {
-            self.skip_late(context.time_ns);
-        }
+        let budget_ns = self.check_budget(context.time_ns);
+        self.skip(context.time_ns);
         let next_check_ns = self.is_watching().then_some(self.checks_at_ns);
-        let next_step_ns = self.steps.front().map(|(at_ns, _)| *at_ns);
+        let next_step_ns = self.steps.front().map(|(at_ns, _)| budget_ns.unwrap_or(u64::MAX).min(*at_ns));
         match (next_step_ns, next_check_ns) {
             (None, None) if self.begun == lock(&self.tally).ended => Peek::Exhausted,
             // What is being done may fail, and is tried again then.
@@ -329,16 +360,19 @@ impl<G: Generator> Generator for Tallying<G> {
     }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {
-        lock(&self.tally).count(event);
+        lock(&self.tally).count(event, context.time_ns);
         self.inner.update(context, event);
     }
 }
 
 impl Tally {
-    fn count(&mut self, event: &Event) {
+    fn count(&mut self, event: &Event, now_ns: u64) {
         if let Process::Client(_) = event.process {
             self.completed += 1;
             self.not_ok += u64::from(event.kind != EventKind::Ok);
+            if let Some(budget) = self.budget.as_mut().filter(|_| event.kind == EventKind::Ok) {
+                budget.note_success(now_ns);
+            }
             return;
         }
         let Some((id, action)) = step_of(&event.value) else { return };

@@ -1,10 +1,14 @@
 //! A schedule as operations of the nemesis thread.
 
+use std::ops::Range;
+use std::path::Path;
+
 use labrys_nemesis::{Fault, Target};
 use labrys_seed::Seed;
 use labrys_workloads::generator::Threads;
 
 use super::*;
+use crate::config::TestOptions;
 
 fn kill(id: u64, at_ms: u64, duration_ms: u64, trigger: Option<Trigger>) -> Scheduled {
     Scheduled { id, at_ms, duration_ms, fault: Fault::Kill { target: Target::One }, trigger }
@@ -48,6 +52,74 @@ fn a_nemesis_that_was_busy_skips_the_faults_whose_time_is_over_unless_each_is_ne
     assert_eq!(steps_at_two_seconds(true), (kept, vec![0, 3]));
     let (all, skipped) = steps_at_two_seconds(false);
     assert_eq!((all.len(), skipped.len()), (7, 0));
+}
+
+fn budget_of(options: &str) -> Option<OutageBudget> {
+    let options = TestOptions::parse(options, Path::new("test.toml")).expect("options");
+    OutageBudget::of(&options.resolve(Seed(1)).expect("a configuration"))
+}
+
+#[test]
+fn the_outage_budget_is_looked_at_each_second_even_if_all_clients_hang() {
+    let schedule = Schedule { faults: vec![kill(0, 9_000, 20, None)] };
+    let planned = PlannedFaults::new(&schedule, 30_000, Arc::new(ClusterSignals::default));
+    let next = planned.within(budget_of("outage-budget = 30")).peek(&Threads::new(1, Seed(1)).context(7));
+    assert_eq!(next, Peek::At(1_000 * NANOSECONDS_PER_MILLISECOND));
+}
+
+/// The steps of these faults in 30 s with these options, if operations succeed in all seconds but `lost_s`; and how many were skipped.
+fn with_outage(
+    options: &str,
+    faults: Vec<Scheduled>,
+    lost_s: Range<u64>,
+) -> (Vec<(u64, String, i64)>, usize) {
+    let budget = budget_of(options);
+    let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
+    let (unmet, leader) = (planned.unmet(), Arc::new(Mutex::new(Led { seen: None, newest: 0 })));
+    let kind = |second| if lost_s.contains(&second) { EventKind::Info } else { EventKind::Ok };
+    let changes: Vec<_> =
+        (0..30).map(|second| (second * 1_000 + 500, Change::Completed(kind(second)))).collect();
+    run_for(30_000, (planned.within(budget).boxed(), leader, unmet), &changes, |_, _| false)
+}
+
+#[test]
+fn faults_end_early_and_are_skipped_while_the_outage_budget_is_spent() {
+    let faults = || {
+        vec![
+            kill(0, 1_000, 15_000, None),
+            kill(1, 2_000, 9_000, None),
+            kill(2, 20_000, 9_000, None),
+            kill(3, 27_000, 900, None),
+        ]
+    };
+    // Six seconds are 30 % of the first twenty; seven and one more are that of 27.
+    let expected = [
+        (1_000, "apply", 0),
+        (2_000, "apply", 1),
+        (8_000, "undo", 1),
+        (8_000, "undo", 0),
+        (27_000, "apply", 3),
+        (27_900, "undo", 3),
+    ];
+    let expected = expected.map(|(at_ms, action, fault)| (at_ms, action.to_owned(), fault));
+    assert_eq!(with_outage("outage-budget = 30", faults(), 2..9), (expected.to_vec(), 1));
+
+    let as_planned = with_outage("", faults(), 0..0);
+    assert_eq!((as_planned.0.len(), as_planned.1), (8, 0));
+    assert_eq!(with_outage("outage-budget = 30", faults(), 2..7), as_planned, "within the budget");
+    assert_eq!(
+        with_outage("outage-budget = 30\nfailover-time = '5s'", faults(), 2..9),
+        as_planned,
+        "a slow system"
+    );
+    assert_eq!(
+        with_outage("outage-budget = 30\nrequire-effect = ['kill']", faults(), 2..9),
+        as_planned,
+        "required"
+    );
+    assert_eq!(with_outage("outage-budget = 0", faults(), 0..0), as_planned, "no outage");
+    assert_eq!(with_outage("outage-budget = 100", faults(), 0..30), as_planned, "no limit");
+    assert_eq!(with_outage("outage-budget = 30\nrate = 1.0", faults(), 2..9), as_planned, "few operations");
 }
 
 /// The generator's only thread takes its steps for so long, in which it is told of these completions of clients; what it did, when, and how

@@ -220,9 +220,11 @@ impl Cluster {
     fn new_among(&self, observations: Vec<Observation>) -> Vec<Observation> {
         let mut reported = lock(&self.reported);
         let is_new = |observation: &Observation| {
-            // Clocks may read the same again.
-            matches!(observation, Observation::Exit { .. } | Observation::Clock { .. })
-                || reported.insert(observation.clone())
+            // Clocks may read the same again, and a node may lead again.
+            matches!(
+                observation,
+                Observation::Exit { .. } | Observation::Clock { .. } | Observation::Primary { .. }
+            ) || reported.insert(observation.clone())
         };
         observations.into_iter().filter(is_new).collect()
     }
