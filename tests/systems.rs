@@ -47,10 +47,10 @@ fn a_copy_has_the_files_of_the_system_without_its_page() {
 fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_next_step() {
     let Some(directory) = example() else { return };
     let file = directory.path().join("my-db/system.toml");
-    // Every second answer is missing, as if the node were paused.
-    let leads = "leads = ['sh', '-c', 'mkdir {data}/asked || ! rmdir {data}/asked']";
+    // The command is slow, and every second answer is missing, as if the node were paused.
+    let leads = "leads = ['sh', '-c', 'sleep 0.5; mkdir {data}/asked || ! rmdir {data}/asked']";
     fs::write(&file, format!("{leads}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
-    let test = "test --system ./my-db --nemesis none --time-limit 2s --concurrency 2 --rate 50 --seed 1";
+    let test = "test --system ./my-db --nemesis none --time-limit 4s --concurrency 2 --rate 50 --seed 1";
     run(directory.path(), test).expect_code(0).expect_words(&["\nnext    add --test-count 10"]);
     let history = fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
     assert_eq!(history.matches(r#""f":"primary","value":{"node":"n1"}"#).count(), 1, "{history}");

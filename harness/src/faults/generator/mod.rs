@@ -38,7 +38,7 @@ pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
 
 /// A schedule, as operations of the nemesis thread: each fault is applied at its time and undone at the end of its duration.
 /// If the nemesis falls behind, its operations come as soon as it is free, in order; but see [`PlannedFaults::skipping_late`] and
-/// [`PlannedFaults::within`].
+/// the outage budget of real runs.
 ///
 /// A fault that waits for something is applied when that is so, and undone its duration later, or when it is so no more if that is
 /// what it waited for. Whether it is so is looked at every 10 ms. It ends with the run at the latest, and does not begin if less than a

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use labrys_nemesis::{Host, HostError};
 
 use super::Cluster;
+use super::health::CHECK_TIMEOUT;
 use crate::system::{NodeStatus, StatusSource};
 
 /// How long a command may take that prepares a node.
@@ -86,7 +87,8 @@ impl StatusSource for LeadsCommand {
             return Ok(status.clone());
         }
         let (host, line) = (Arc::clone(&self.host), self.line.clone());
-        let run = move || line.run(host.as_ref(), timeout).is_ok();
+        // On a busy machine, an interpreter has not even started in the time that a protocol gets.
+        let run = move || line.run(host.as_ref(), timeout.max(CHECK_TIMEOUT)).is_ok();
         let leads = tokio::task::spawn_blocking(run).await.map_err(|error| error.to_string())?;
         let status = NodeStatus { member: 1, leader: leads.then_some(1), ..NodeStatus::default() };
         self.last = Some((Instant::now(), status.clone()));
