@@ -100,15 +100,22 @@ impl Disk {
             unsynced.fail_sync();
             return Err(failure.errno().into());
         }
-        let mark = unsynced.mark();
+        let mark = Some(unsynced.mark());
         Ok((Sync { ino, mark, losses: self.losses }, self.faults.slower_ms()))
+    }
+
+    /// Begins to sync the names that a directory has when the sync ends. Fails, or says how long it takes.
+    pub fn begin_directory_sync(&mut self, request: &Request, ino: Ino) -> io::Result<(Sync, u64)> {
+        self.refuse(Operation::SyncDirectory, request)?;
+        Ok((Sync { ino, mark: None, losses: self.losses }, self.faults.slower_ms()))
     }
 
     pub fn end_sync(&mut self, sync: Sync) -> io::Result<()> {
         if sync.losses != self.losses {
             return Err(Errno::EIO.into());
         }
-        self.volume.file(sync.ino)?.1.sync(sync.mark);
+        let Some(mark) = sync.mark else { return self.volume.sync_directory(sync.ino) };
+        self.volume.file(sync.ino)?.1.sync(mark);
         self.volume.write_journal();
         self.syncs += 1;
         Ok(())
@@ -140,8 +147,8 @@ impl Disk {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sync {
     ino: Ino,
-    /// What was written before this is meant.
-    mark: u64,
+    /// What was written to the file before this is meant; `None` for a directory.
+    mark: Option<u64>,
     /// How many losses of power there had been: after another one it is void.
     pub losses: u64,
 }

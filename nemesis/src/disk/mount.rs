@@ -16,7 +16,7 @@ use fuser::{
 };
 use nix::errno::Errno;
 
-use super::device::Disk;
+use super::device::{Disk, Sync};
 use super::faults::Operation;
 
 /// The kernel asks again each time.
@@ -44,6 +44,26 @@ macro_rules! answer {
             Err(error) => $reply.error(error.into()),
         }
     };
+}
+
+impl Mounted {
+    /// Ends a sync after as many milliseconds as it takes, or when the power is lost.
+    fn answer_sync(&self, begun: io::Result<(Sync, u64)>, reply: ReplyEmpty) {
+        answer!(reply, begun, (sync, slower_ms) => {
+            if slower_ms == 0 {
+                let ended = lock(&self.0).end_sync(sync);
+                return answer!(reply, ended, () => reply.ok());
+            }
+            let shared = Arc::clone(&self.0);
+            std::thread::spawn(move || {
+                let slower = Duration::from_millis(slower_ms);
+                let goes_on = |disk: &mut Disk| disk.losses == sync.losses;
+                let waited = shared.lost.wait_timeout_while(lock(&shared), slower, goes_on);
+                let ended = waited.unwrap_or_else(PoisonError::into_inner).0.end_sync(sync);
+                answer!(reply, ended, () => reply.ok());
+            });
+        });
+    }
 }
 
 impl Filesystem for Mounted {
@@ -209,27 +229,12 @@ impl Filesystem for Mounted {
 
     fn fsync(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let begun = lock(&self.0).begin_sync(request, ino.0);
-        answer!(reply, begun, (sync, slower_ms) => {
-            if slower_ms == 0 {
-                let ended = lock(&self.0).end_sync(sync);
-                return answer!(reply, ended, () => reply.ok());
-            }
-            let shared = Arc::clone(&self.0);
-            std::thread::spawn(move || {
-                let slower = Duration::from_millis(slower_ms);
-                let goes_on = |disk: &mut Disk| disk.losses == sync.losses;
-                let waited = shared.lost.wait_timeout_while(lock(&shared), slower, goes_on);
-                let ended = waited.unwrap_or_else(PoisonError::into_inner).0.end_sync(sync);
-                answer!(reply, ended, () => reply.ok());
-            });
-        });
+        self.answer_sync(begun, reply);
     }
 
     fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let mut disk = lock(&self.0);
-        let done = disk.refuse(Operation::SyncDirectory, request);
-        let done = done.and_then(|()| disk.volume.sync_directory(ino.0));
-        answer!(reply, done, () => reply.ok());
+        let begun = lock(&self.0).begin_directory_sync(request, ino.0);
+        self.answer_sync(begun, reply);
     }
 
     fn opendir(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {

@@ -303,6 +303,31 @@ fn a_slow_sync_blocks_and_makes_nothing_durable_if_the_power_is_cut() {
 }
 
 #[test]
+fn a_slow_sync_of_a_directory_makes_no_name_durable_if_the_power_is_cut() {
+    on_a_disk(|stage| {
+        File::create(stage.path("new")).unwrap().sync_all().unwrap();
+        let directory = File::open(&stage.directory).unwrap();
+        // Longer than any wait of this test.
+        stage.apply(0, DiskFault::SlowSyncMs(600_000));
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let syncing = std::thread::spawn(move || {
+            sender.send(std::fs::read_link("/proc/thread-self").unwrap()).unwrap();
+            directory.sync_all()
+        });
+        let call = Path::new("/proc").join(receiver.recv().unwrap()).join("syscall");
+        let in_sync = format!("{} ", nix::libc::SYS_fsync);
+        wait_for("the sync has begun", || {
+            std::fs::read_to_string(&call).unwrap().starts_with(&in_sync).then_some(())
+        });
+        stage.cut_power(1, PowerLoss::Everything);
+        assert_eq!(errno(syncing.join().unwrap()), EIO);
+        stage.undo(1);
+        stage.undo(0);
+        assert!(!stage.path("new").exists());
+    });
+}
+
+#[test]
 fn durable_bytes_are_corrupted_and_restored_afterwards() {
     on_a_disk(|stage| {
         let path = stage.path("log");
