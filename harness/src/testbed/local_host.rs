@@ -119,9 +119,11 @@ impl LocalHost {
         }
     }
 
-    /// Makes `command` start in the node's network, and apart from the caller's session if `detached`.
+    /// Makes `command` start in the node's network, and in a session of its own. So all that it starts can be ended with it. And it has its own share
+    /// of the processors where Linux gives one to each session (sched(7), "The autogroup feature"), as each node has. With one share for all
+    /// commands, faults come late on a busy machine.
     #[allow(unsafe_code, reason = "pre_exec has no safe form")]
-    fn enter_before_exec(&self, command: &mut Command, detached: bool) {
+    fn enter_before_exec(&self, command: &mut Command) {
         let namespace = self.namespace.clone();
         command.envs(self.environment.iter().cloned());
         // SAFETY: the closure makes three system calls, which may be made between fork and exec, and does not allocate: an
@@ -129,10 +131,8 @@ impl LocalHost {
         unsafe {
             command.pre_exec(move || {
                 enter_network(namespace.as_deref())?;
-                if detached {
-                    setsid()?;
-                    SigSet::empty().thread_set_mask()?;
-                }
+                setsid()?;
+                SigSet::empty().thread_set_mask()?;
                 Ok(())
             });
         }
@@ -188,7 +188,7 @@ impl LocalHost {
         let mut command = Command::new(&spec.program);
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
         command.current_dir(&spec.directory).stdin(Stdio::null()).stdout(out).stderr(err);
-        self.enter_before_exec(&mut command, true);
+        self.enter_before_exec(&mut command);
         command.spawn().map_err(|error| failed(error.to_string()))
     }
 
@@ -286,14 +286,8 @@ impl Host for LocalHost {
             detail,
         };
         let mut command = Command::new(program);
-        // A process group of its own, so that what it started can be ended with it.
-        command
-            .args(args)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0);
-        self.enter_before_exec(&mut command, false);
+        command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        self.enter_before_exec(&mut command);
         let child = command.spawn().map_err(|error| failed(error.to_string()))?;
         let output = output_within(child, within).map_err(|error| failed(error.to_string()))?;
         if output.status.success() {
