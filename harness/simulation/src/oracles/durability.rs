@@ -33,6 +33,7 @@ struct Disk {
 struct Written {
     sequence: Sequence,
     hard_state: Option<HardState>,
+    truncate_from: Option<u64>,
     last_index: Option<u64>,
     begins_after: Option<u64>,
 }
@@ -55,7 +56,11 @@ impl Disk {
         }
         // A cut that was on its way may have been made.
         let cuts = self.waiting.iter().filter_map(|written| written.last_index);
-        let replaced = self.conflicting.get(&now.snapshot).copied();
+        // The node's own snapshot may be on the disk before the entries that it was made of. Then it conflicts with those that they were to replace.
+        let mut truncations = self.waiting.iter().filter_map(|written| written.truncate_from);
+        let conflicts =
+            self.conflicting.contains(&now.snapshot) || truncations.any(|from| from <= now.snapshot);
+        let replaced = conflicts.then_some(now.snapshot);
         let least = cuts.chain(replaced).fold(self.last_index, u64::min);
         (last < least).then(|| {
             format!("n{name} starts again with entries up to {last}, and had those up to {least} on disk")
@@ -131,6 +136,7 @@ impl Durability {
         let written = Written {
             sequence: batch.sequence,
             hard_state: batch.hard_state,
+            truncate_from: batch.truncate_from.map(|index| index.0),
             last_index,
             begins_after: batch.reset_after.map(|index| index.0),
         };
@@ -194,11 +200,33 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_of_entries_that_were_still_to_replace_others_replaces_the_log() {
+        let is_missing = |truncate_from: Option<u64>| {
+            let written = Written {
+                sequence: Sequence(2),
+                hard_state: None,
+                truncate_from,
+                last_index: Some(644),
+                begins_after: None,
+            };
+            let before = Disk { last_index: 645, waiting: [written].into(), ..Disk::default() };
+            before.missing_from(1, &Disk { snapshot: 643, last_index: 643, ..Disk::default() }).is_some()
+        };
+        assert_eq!([Some(633), Some(643), Some(644), None].map(is_missing), [false, false, true, true]);
+    }
+
+    #[test]
     fn entries_after_a_conflicting_snapshot_must_be_kept_once_the_log_is_emptied() {
         let mut oracle = Durability::default();
         oracle.snapshot_conflicts(0, LogIndex(387));
         let sequence = Sequence(1);
-        let written = Written { sequence, hard_state: None, last_index: Some(500), begins_after: Some(387) };
+        let written = Written {
+            sequence,
+            hard_state: None,
+            truncate_from: None,
+            last_index: Some(500),
+            begins_after: Some(387),
+        };
         oracle.disks.entry(0).or_default().waiting.push_back(written);
         oracle.durable(0, sequence);
         let restarted = Disk { snapshot: 387, last_index: 387, ..Disk::default() };
