@@ -12,6 +12,7 @@
 //! | `final-reads` | `{"recovered": true}` | from here on clients only read what is there, after a recovery or without one |
 //! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log says that an invariant of its own is broken |
 //! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault that waited in vain: for an event, in words, or for the nemesis, which was busy or had spent the outage budget |
+//! | `retried-writes` | `12` | how often clients sent a write again although an earlier attempt may have taken effect; only reports read it |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | how far n1's clock is ahead of the machine's, as it reads them itself |
 //!
 //! Events of the observer with other functions are for other readers and are passed over. One with these functions and

@@ -1,6 +1,7 @@
 //! What a run has put to the test, beyond its operations and faults, and what it has not: a valid run says nothing of the latter.
 
 use labrys_checker::invariants::seconds_with_success;
+use labrys_history::Process;
 
 use crate::describe::{clean, count};
 use crate::facts::Facts;
@@ -17,6 +18,10 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let changes_ns: Vec<u64> = facts.leaders.iter().skip(1).map(|leader| leader.time_ns).collect();
     let shows_leader = !facts.leaders.is_empty();
     let has_reads = facts.operations.iter().any(|operation| operation.f() == "read");
+    let retried_writes =
+        facts.inputs.history.named(Process::OBSERVER).find(|event| &*event.f == "retried-writes");
+    let retried_writes = retried_writes.and_then(|event| u64::try_from(event.value.as_int()?).ok());
+    let loses_replies = "add partition-client-replies:leader to --nemesis";
     let parts = [
         (
             shows_leader,
@@ -30,7 +35,8 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
             "reads during a change",
             "raise --rate",
         ),
-        (true, facts.outcomes()[2], "unknown outcomes", "add partition-client-replies:leader to --nemesis"),
+        (true, facts.outcomes()[2], "unknown outcomes", loses_replies),
+        (retried_writes.is_some(), retried_writes.unwrap_or(0), "retries of writes in doubt", loses_replies),
     ];
     let known = || parts.iter().filter(|(is_known, ..)| *is_known);
     let seen = known().filter(|(_, number, ..)| *number > 0);

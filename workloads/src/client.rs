@@ -76,4 +76,9 @@ pub trait ClientFactory: Send + Sync {
     fn offers(&self, _f: &str) -> bool {
         true
     }
+
+    /// How often all clients together have sent a write again although an earlier attempt may have taken effect. `None` if they do not say.
+    fn retried_writes(&self) -> Option<u64> {
+        None
+    }
 }

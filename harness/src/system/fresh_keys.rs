@@ -43,6 +43,10 @@ impl ClientFactory for FreshKeys {
     fn offers(&self, f: &str) -> bool {
         self.clients.offers(f)
     }
+
+    fn retried_writes(&self) -> Option<u64> {
+        self.clients.retried_writes()
+    }
 }
 
 struct FreshKeysClient {

@@ -74,6 +74,23 @@ fn a_run_without_faults_says_in_how_many_seconds_operations_succeeded() {
 }
 
 #[test]
+fn retries_are_counted_or_not_exercised_only_if_the_clients_report_them() {
+    let with_retries = |count: i64| {
+        let mut run = valid_run();
+        let mut events = run.history.events().to_vec();
+        let event = events.iter_mut().find(|event| &*event.f == "leader").expect("a leader");
+        (event.f, event.value) = ("retried-writes".into(), labrys_history::Value::Int(count));
+        run.history = History::from_validated(events);
+        text(&run.inputs(), None, Colour::Never)
+    };
+    assert!(with_retries(7).contains("retries of writes in doubt: 7\n"));
+    assert!(
+        with_retries(0).contains("not exercised: retries of writes in doubt (add partition-client-replies")
+    );
+    assert!(!text(&valid_run().inputs(), None, Colour::Never).contains("retries"));
+}
+
+#[test]
 fn a_leader_that_stays_is_not_exercised_also_if_the_system_shows_no_terms() {
     let with_primaries = |most: usize| {
         let mut run = valid_run();

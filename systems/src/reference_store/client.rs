@@ -27,6 +27,7 @@
 //! each.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -71,13 +72,21 @@ pub(super) struct Sessions {
     sessions: Seed,
     /// How often each process has been opened.
     openings: Mutex<BTreeMap<u64, u64>>,
+    retried_writes: Arc<AtomicU64>,
 }
 
 impl Sessions {
     pub fn new(endpoints: &Endpoints, options: ClientOptions) -> Sessions {
         let Endpoints { addresses, consistency, seed, .. } = endpoints.clone();
         let sessions = seed.fork("labrys-store-sessions");
-        Sessions { addresses, options, consistency, sessions, openings: Mutex::default() }
+        Sessions {
+            addresses,
+            options,
+            consistency,
+            sessions,
+            openings: Mutex::default(),
+            retried_writes: Arc::default(),
+        }
     }
 
     fn next_session(&self, process: u64) -> u128 {
@@ -107,7 +116,12 @@ impl ClientFactory for Sessions {
             OpenError { process, address: error.address.clone(), detail: error.to_string() }
         })?;
         let transactions = Transactions::of_client(process, &self.consistency);
-        Ok(Box::new(LabrysStoreClient { session, transactions, nodes: self.addresses.clone(), node }))
+        let (nodes, retried_writes) = (self.addresses.clone(), Arc::clone(&self.retried_writes));
+        Ok(Box::new(LabrysStoreClient { session, transactions, nodes, node, retried_writes }))
+    }
+
+    fn retried_writes(&self) -> Option<u64> {
+        Some(self.retried_writes.load(Ordering::Relaxed))
     }
 }
 
@@ -117,6 +131,8 @@ struct LabrysStoreClient {
     nodes: Vec<String>,
     /// The one that it prefers.
     node: usize,
+    /// Of all clients of the run.
+    retried_writes: Arc<AtomicU64>,
 }
 
 #[async_trait]
@@ -129,7 +145,9 @@ impl Client for LabrysStoreClient {
             match next {
                 Next::End(outcome) => return outcome,
                 Next::Ask(request) => {
+                    let before = self.session.retried_writes();
                     next = execution.answered(self.session.perform(request, left).await);
+                    self.retried_writes.fetch_add(self.session.retried_writes() - before, Ordering::Relaxed);
                 }
                 Next::Watch(watching) => {
                     return watches::watch(&self.nodes, self.node, watching, left).await;

@@ -138,6 +138,11 @@ impl StoreClient {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
+    /// See [`ClientLogic::retried_writes`].
+    pub fn retried_writes(&self) -> u64 {
+        self.logic.retried_writes()
+    }
+
     /// Carries out any request, to its completion, within `timeout` and one pause.
     pub async fn perform(&mut self, request: Request, timeout: Duration) -> Result<Success, ClientError> {
         let mut actions = Vec::new();

@@ -103,6 +103,7 @@ pub struct ClientLogic {
     next_request: u64,
     read_node: usize,
     write_node: usize,
+    retried_writes: u64,
     running: Option<Running>,
 }
 
@@ -126,6 +127,7 @@ impl ClientLogic {
             next_request: 1,
             read_node: preferred,
             write_node: preferred,
+            retried_writes: 0,
             running: None,
         }
     }
@@ -133,6 +135,11 @@ impl ClientLogic {
     /// The addresses, in the order in which actions number them.
     pub fn nodes(&self) -> &[String] {
         &self.nodes
+    }
+
+    /// How often a write was sent again although an earlier attempt may have taken effect. The store must not execute it twice.
+    pub fn retried_writes(&self) -> u64 {
+        self.retried_writes
     }
 
     /// Begins an operation, which ends by `deadline_ms`. One that is still running is given up without a completion: its
@@ -218,6 +225,7 @@ impl ClientLogic {
         let body = match &running.request {
             Request::Read(query) => ClientRequest::Read(query.clone(), self.options.read_mode),
             Request::Write(operation) => {
+                self.retried_writes += u64::from(running.in_doubt);
                 let (session, sequence, established) = (self.session, running.sequence, self.established);
                 let placement = Placement { session, sequence, established };
                 ClientRequest::Write(Command { placement, operation: operation.clone() })

@@ -319,6 +319,7 @@ proptest! {
             let deadline_ms = begun_ms + 3000;
             driver.logic.begin(begun_ms, if round % 2 == 0 { put() } else { get() }, deadline_ms, &mut driver.actions);
             let mut in_doubt = false;
+            let mut retried_writes = driver.logic.retried_writes();
             let result = 'operation: loop {
                 let mut sent = None;
                 for action in std::mem::take(&mut driver.actions) {
@@ -332,6 +333,8 @@ proptest! {
                     }
                 }
                 let Some(attempt) = sent else { driver.pass(); continue };
+                retried_writes += u64::from(in_doubt && round % 2 == 0);
+                prop_assert_eq!(driver.logic.retried_writes(), retried_writes);
                 let (kind, delay_ms) = answers.next().unwrap();
                 if delay_ms >= attempt.timeout_ms {
                     in_doubt = true;
