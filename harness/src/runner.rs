@@ -133,6 +133,9 @@ async fn run_on(
     ran?;
     let stopped_early = stage.end_fail_fast(&mut warnings)?;
     stage.note_unmet(&mut warnings)?;
+    if let Some(count) = rig.cluster.clients().retried_writes() {
+        stage.note("retried-writes", Value::Int(i64::try_from(count).unwrap_or(i64::MAX)))?;
+    }
 
     enter(Phase::Recovering);
     let (has_recovered, unhealed) = stage.recover(&rig.cluster, config, stop, &enter, &mut warnings).await?;
@@ -220,7 +223,7 @@ impl Stage {
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
         let steps = PlannedFaults::new(&schedule, ends_ms, Arc::new(move || cluster.signals()))
             // A user's list of faults may need each of them.
-            .skipping_late(config.faults.0.is_empty())
+            .keeping_distances(config.faults.0.is_empty())
             .within(OutageBudget::of(config));
         let unmet = steps.unmet();
         Ok(Stage {

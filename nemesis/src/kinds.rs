@@ -169,7 +169,7 @@ impl FaultKind {
     /// Whether the clocks of machines, which run at nearly the rate that they should whatever is done, can do it; true of what is none of
     /// clocks.
     pub fn is_for_machine_clocks(&self) -> bool {
-        !["clock-skew", "clock-strobe"].contains(&self.what())
+        !["clock-skew", "clock-strobe", "clock-partitioned"].contains(&self.what())
     }
 
     /// What this kind does in a window: one fault that lasts as long, or a sequence of faults. Empty if there can be none (`none`
@@ -249,9 +249,9 @@ mod tests {
             assert_eq!(is_empty, kind.what() == "none", "five nodes have every fault, but {kind}");
             // Whoever supports the family of a kind supports these, too.
             let supporting = match kind.what() {
-                "pause-partitioned" => vec![Family::Partition],
+                "pause-partitioned" | "clock-partitioned" => vec![Family::Partition],
                 "membership-partitioned" => vec![Family::Partition, Family::Kill],
-                "power-cut-staggered" | "power-cut-syncing" => vec![Family::Disk],
+                "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => vec![Family::Disk],
                 _ => Vec::new(),
             };
             let families: BTreeSet<Family> =

@@ -158,6 +158,24 @@ pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<Part> {
     ]
 }
 
+/// The same nodes, at most a minority, have slow syncs and lose power again and again. The others go on at full speed. So these come back behind
+/// them each time, and lose power after a few syncs: while they repair their files, catch up, or receive a snapshot.
+pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<Part> {
+    let target =
+        Target::Numbers(some_numbers(rng, 1..=largest_minority(window.node_count), window.node_count));
+    let sync_ms = (window.duration_ms / 27).clamp(20, 300);
+    let slow = Fault::Disk { target: target.clone(), fault: DiskFault::SlowSyncMs(sync_ms) };
+    let cut = Fault::PowerCut { target, loss: PowerLoss::Reordered };
+    let (mut parts, mut offset_ms) = (vec![part(0, window.duration_ms, slow)], 0);
+    while offset_ms < window.duration_ms && parts.len() < MOST_IN_A_WINDOW as usize {
+        let down_ms = (2 * sync_ms).min(window.duration_ms - offset_ms);
+        parts.push(part(offset_ms, down_ms, cut.clone()));
+        // A start alone takes several syncs.
+        offset_ms += down_ms + rng.random_range(4 * sync_ms..=9 * sync_ms);
+    }
+    parts
+}
+
 /// So slow that many writes wait for each sync, and so fast that a third of the window has several.
 fn slow_syncs(target: Target, window: Window) -> Fault {
     Fault::Disk { target, fault: DiskFault::SlowSyncMs((window.duration_ms / 10).clamp(5, 300)) }
@@ -216,6 +234,18 @@ fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<Part> {
         part(join_ms, duration_ms - join_ms - duration_ms / 20, apart(others)),
         part(join_ms, brief_ms, Fault::Kill { target: numbers(restarted) }),
     ]
+}
+
+/// The leader is cut off while its clock has almost stopped, as that of a virtual machine may. Its timeouts then come long after those of the
+/// others: until then, only its messages can tell it that it may have a successor.
+pub(crate) fn partitioned_slow_clock(_: &mut Rng, window: Window) -> Vec<Part> {
+    if window.node_count < 2 {
+        return Vec::new();
+    }
+    let slow = Fault::Clock { target: Target::Leader, change: ClockChange::DriftPercent(-95) };
+    // Long enough for an election and some operations.
+    let duration_ms = window.duration_ms - window.duration_ms / 3;
+    vec![part(0, duration_ms, slow), part(0, duration_ms, Fault::partition(PartitionShape::Leader))]
 }
 
 /// The same clocks gain and lose the same by turns. A clock never runs back, so this is as far as it can be shaken.
@@ -340,6 +370,21 @@ mod tests {
             let between: Vec<usize> = all.into_iter().filter(|node| !first.contains(node) && !last.contains(node)).collect();
             let slow = parts[0].fault.target();
             prop_assert!(slow == Some(&Target::Numbers(between)), "{parts:?}");
+        }
+
+        #[test]
+        fn a_loop_of_power_cuts_hits_a_minority_with_slow_disks_and_lets_it_sync_in_between(
+            seed in any::<u64>(), node_count in 3..10_usize, duration_ms in 500..20_000_u64
+        ) {
+            let parts = power_cut_loop(&mut Seed(seed).rng(), Window { node_count, duration_ms });
+            let Fault::Disk { target: Target::Numbers(slow), fault: DiskFault::SlowSyncMs(sync_ms) } = &parts[0].fault
+            else { panic!("{parts:?}") };
+            prop_assert!(2 * slow.len() < node_count && parts.len() > 2, "{parts:?}");
+            prop_assert!(parts.iter().all(|part| part.fault.target() == parts[0].fault.target()), "{parts:?}");
+            for cuts in parts[1..].windows(2) {
+                let up_ms = cuts[1].offset_ms - cuts[0].offset_ms - cuts[0].duration_ms;
+                prop_assert!((4..=9).contains(&(up_ms / sync_ms)), "{parts:?}");
+            }
         }
 
         #[test]

@@ -114,7 +114,7 @@ pub fn run(arguments: Arguments) -> Outcome {
 fn run_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
     let json = arguments.json;
     let options = given(arguments).map_err(Failure::usage)?;
-    let first = options.seed.unwrap_or_else(fresh_seed);
+    let first = options.seed.unwrap_or_else(|| first_of(arguments.test_count, fresh_seed()));
     let (config, system) = run_of(&options, first).map_err(Failure::usage)?;
     check_number_of_runs(arguments, &config)?;
     if config.is_simulated() {
@@ -294,6 +294,11 @@ pub fn fresh_seed() -> Seed {
     Seed(Seed(now.as_nanos() as u64).fork("fresh").0 >> 32)
 }
 
+/// The first seed of `count` runs. Ten or more begin with a block, to differ as much as they can. Fewer must not: some workloads have only odd seeds.
+fn first_of(count: u64, fresh: Seed) -> Seed {
+    if count < swarm::SEEDS_IN_A_BLOCK { fresh } else { Seed(fresh.0 - fresh.0 % swarm::SEEDS_IN_A_BLOCK) }
+}
+
 /// Creates the run directory, and prints what runs.
 pub(super) fn begin(config: &TestConfig) -> Result<RunDirectory, Failure> {
     let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)
@@ -434,5 +439,15 @@ fn next_step(config: &TestConfig, directory: &RunDirectory) -> String {
         _ if has_all => format!("labrys shrink {run}"),
         NETNS => format!("labrys test {file} --repeat 5"),
         _ => format!("labrys test {file}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ten_runs_or_more_begin_with_a_block_of_seeds() {
+        assert_eq!([1, 9, 10, 25].map(|count| first_of(count, Seed(137)).0), [137, 137, 130, 130]);
     }
 }

@@ -65,6 +65,11 @@ pub(super) const KINDS: &[Row] = &[
         sequences::power_cut_in_syncs,
     ),
     Row::sequence(
+        "power-cut-loop",
+        "a minority with slow syncs loses power again and again, while it catches up",
+        sequences::power_cut_loop,
+    ),
+    Row::sequence(
         "power-cut-staggered",
         "a minority loses power, then all while some syncs are slow; the first ones are back first",
         sequences::staggered_power_cut,

@@ -25,7 +25,8 @@ use crate::Op;
 use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assign, when_free};
 use crate::register::read;
 
-pub(crate) const NAME: &str = "lock";
+/// The name of the workload.
+pub const NAME: &str = "lock";
 /// The error of an `acquire` while another client holds the lock.
 pub const HELD: &str = "held";
 /// The error of an operation with a token that does not hold the lock (any more).

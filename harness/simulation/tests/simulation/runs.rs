@@ -63,6 +63,8 @@ fn a_correct_store_is_valid_under_each_of_these_kinds_and_they_have_effects() {
         "partition-swizzle",
         "partition-flapping",
         "clock-strobe",
+        "clock-partitioned",
+        "power-cut-loop",
         "partition-leader-minority",
         "partition-inbound:leader",
         "partition-outbound:leader",

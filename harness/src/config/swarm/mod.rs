@@ -16,9 +16,9 @@ use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
 use labrys_nemesis::{DiskKind, Family, FaultKind, Window};
 use labrys_seed::{Rng, Seed};
-use labrys_workloads::{lease, sessions, watch};
+use labrys_workloads::{lease, lock, sessions, watch};
 use rand::Rng as _;
-use rand::seq::IndexedRandom as _;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use super::faults::tolerated;
 use super::{
@@ -48,6 +48,9 @@ pub const DRAWN: &[&str] = &[
     "inbound-cut",
     "option",
 ];
+
+/// So many seeds, from a multiple of this number on, share the values of most options among them.
+pub const SEEDS_IN_A_BLOCK: u64 = 10;
 
 /// Kinds of faults that can drop old changes. A watch that has still to return them then fails, and the verdict is unknown.
 const COMPACTING: [&str; 3] = ["all", "application", "application-compact"];
@@ -191,8 +194,21 @@ impl<'a> Swarm<'a> {
         self.seed.fork(name).rng()
     }
 
+    /// A random number below `count`. Those of the seeds of a block are at equal distances, in a random order for each `name`: a Latin hypercube (McKay,
+    /// Beckman and Conover, Technometrics 21(2), 1979). So ten runs have each value about as often as its chance says. Independent draws would give a
+    /// value with a chance of a third to at most one of them in a tenth of the cases.
+    fn lot(&self, name: &str, count: u64) -> u64 {
+        let rng = &mut Seed(self.turn / SEEDS_IN_A_BLOCK).fork("swarm block").fork(name).rng();
+        let mut places: Vec<u64> = (0..SEEDS_IN_A_BLOCK).collect();
+        places.shuffle(rng);
+        let place = places[(self.turn % SEEDS_IN_A_BLOCK) as usize];
+        (place * count + rng.random_range(0..count.max(1))) / SEEDS_IN_A_BLOCK
+    }
+
     fn pick<T: Copy>(&self, name: &str, choices: &[(u32, T)]) -> T {
-        weighted(choices, &mut self.rng(name))
+        let each = |&(weight, choice): &(u32, T)| std::iter::repeat_n(choice, weight as usize);
+        let tickets: Vec<T> = choices.iter().flat_map(each).collect();
+        tickets[self.lot(name, tickets.len() as u64) as usize]
     }
 
     fn testbed(&self) -> &str {
@@ -297,14 +313,15 @@ impl<'a> Swarm<'a> {
         {
             return tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect();
         }
+        // After a clock fault, nothing can be said of how long a lease, or a lock, has lasted.
+        let needs_clocks = has_leases || workload == Some(lock::NAME);
         let mut offered = Vec::new();
         for &(family, percent, kinds) in tables::KINDS {
-            // After a clock fault, nothing can be said of how long a lease has lasted.
-            let is_useful = !(has_leases && family == Family::Clock) || self.is_required(family);
-            let mut rng = self.rng(&format!("with {}", kinds[0].1));
+            let is_useful = !(needs_clocks && family == Family::Clock) || self.is_required(family);
+            let is_drawn = self.lot(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
             let mut kinds = kinds.to_vec();
             kinds.retain(|(_, name)| is_useful && self.has_family(family) && is_possible(name));
-            let is_chosen = self.is_required(family) || rng.random_ratio(percent, 100);
+            let is_chosen = self.is_required(family) || is_drawn;
             offered.extend((!kinds.is_empty()).then(|| (is_chosen, self.some_of(family, kinds))));
         }
         let has_chosen = offered.iter().any(|(is_chosen, _)| *is_chosen);
@@ -389,8 +406,8 @@ impl<'a> Swarm<'a> {
             let choices: Vec<&Choice> = option.draw.iter().filter(is_right).collect();
             // Nodes that run already have their options.
             let is_free = !is_given(self.given, name) && self.testbed() != ATTACHED;
-            let chosen =
-                choices.choose(&mut self.rng(&format!("option {name}"))).copied().filter(|_| is_free);
+            let lot = self.lot(&format!("option {name}"), choices.len() as u64);
+            let chosen = choices.get(lot as usize).copied().filter(|_| is_free);
             let of_user =
                 option.draw.iter().filter(|choice| given.contains(&format!("{name}={}", choice.value)));
             excluded.extend(of_user.chain(chosen).flat_map(|choice| &choice.unless).map(String::as_str));

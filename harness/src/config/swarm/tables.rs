@@ -105,7 +105,8 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
         ],
     ),
     (Family::PowerCut, 75, &[(1, "power-cut-staggered")]),
-    (Family::PowerCut, 70, &[(1, "power-cut-syncing")]),
+    (Family::PowerCut, 60, &[(1, "power-cut-syncing")]),
+    (Family::PowerCut, 70, &[(1, "power-cut-loop")]),
     (
         Family::PowerCut,
         40,
@@ -122,6 +123,7 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
             (1, "network-duplicate"),
         ],
     ),
+    (Family::Clock, 80, &[(1, "clock-partitioned")]),
     (Family::Clock, 50, &[(2, "clock"), (2, "clock-jump"), (2, "clock-skew"), (1, "clock-strobe")]),
     (
         Family::Disk,

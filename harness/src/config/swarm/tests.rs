@@ -106,6 +106,20 @@ fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
 }
 
 #[test]
+fn the_seeds_of_a_block_have_each_value_as_often_as_its_weight_says_and_other_blocks_other_pairs() {
+    let mut pairs = BTreeSet::new();
+    for first in (0..300).step_by(10) {
+        let runs: Vec<TestConfig> = (first..first + 10).map(|seed| resolved("", seed)).collect();
+        let with_nodes = |nodes| runs.iter().filter(|run| run.nodes == nodes).count();
+        assert_eq!([3, 5, 7].map(with_nodes), [5, 4, 1], "from seed {first}");
+        let is_plain = |run: &&TestConfig| run.option.contains(&"reads=plain".to_owned());
+        assert_eq!(runs.iter().filter(is_plain).count(), 5, "from seed {first}");
+        pairs.extend(runs.iter().map(|run| (run.nodes, run.key_count)));
+    }
+    assert_eq!(pairs.len(), tables::NODES.len() * tables::KEYS.len());
+}
+
+#[test]
 fn every_kind_in_the_table_is_one_of_its_family() {
     for (family, _, kinds) in tables::KINDS {
         for (_, name) in *kinds {
@@ -190,7 +204,8 @@ fn a_watch_is_not_drawn_together_with_faults_that_drop_old_changes() {
 }
 
 #[test]
-fn leases_meet_clock_faults_only_if_the_user_requires_them() {
+fn leases_and_locks_meet_clock_faults_only_if_the_user_requires_them() {
+    assert!(!seen("workload = 'lock'", families).contains(&Family::Clock));
     let drawn = seen("workload = 'lease'", families);
     assert!(drawn.contains(&Family::Kill) && !drawn.contains(&Family::Clock), "{drawn:?}");
     let has_clock = |config: &TestConfig| vec![families(config).contains(&Family::Clock)];

@@ -37,7 +37,7 @@ impl Action {
 pub type Signals = Arc<dyn Fn() -> ClusterSignals + Send + Sync>;
 
 /// A schedule, as operations of the nemesis thread: each fault is applied at its time and undone at the end of its duration.
-/// If the nemesis falls behind, its operations come as soon as it is free, in order; but see [`PlannedFaults::skipping_late`] and
+/// If the nemesis falls behind, its operations come as soon as it is free, in order; but see [`PlannedFaults::keeping_distances`] and
 /// the outage budget of real runs.
 ///
 /// A fault that waits for something is applied when that is so, and undone its duration later, or when it is so no more if that is
@@ -59,7 +59,8 @@ pub struct PlannedFaults {
     unmet: Unmet,
     checks_at_ns: u64,
     ends_ns: u64,
-    skips_late: bool,
+    /// If steps keep their distances: when the last one is planned.
+    last_step_ns: Option<u64>,
     /// Whether the outage budget was spent when that was looked at last.
     rests: bool,
 }
@@ -71,8 +72,8 @@ const CHECK_EVERY_NS: u64 = 10 * NANOSECONDS_PER_MILLISECOND;
 /// A fault that waits and would have less of its time before the end of the run does not begin.
 const LEAST_NS: u64 = 1_000 * NANOSECONDS_PER_MILLISECOND;
 
-/// A fault whose time ended less than this ago is not late. Some steps take a tenth of a second, and some faults are shorter than that.
-const LATE_NS: u64 = 250 * NANOSECONDS_PER_MILLISECOND;
+/// A step may be so late without moving those after it. Most steps take less than that, and several may be planned for the same moment.
+const LATE_NS: u64 = 50 * NANOSECONDS_PER_MILLISECOND;
 
 const RETRY_AFTER_NS: u64 = 500 * NANOSECONDS_PER_MILLISECOND;
 
@@ -148,15 +149,26 @@ impl PlannedFaults {
             unmet: Unmet(Arc::new(Mutex::new(unmet))),
             checks_at_ns: 0,
             ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
-            skips_late: false,
+            last_step_ns: None,
             rests: false,
         }
     }
 
-    /// Whether faults are skipped whose time is over when the nemesis is free. Otherwise each of them would be applied and undone at once, and
-    /// would delay those after it: a nemesis that a few commands hold up for seconds would never catch up.
-    pub fn skipping_late(self, skips_late: bool) -> PlannedFaults {
-        PlannedFaults { skips_late, ..self }
+    /// Whether a step that is late moves all steps after it. Otherwise the steps that fell due meanwhile come at once, one after the other: a fault is
+    /// undone before the cluster has noticed it, and a sequence loses its meaning. No step is moved beyond the planned time of the last one, so that the
+    /// run ends without faults; a fault that would begin then is skipped.
+    pub fn keeping_distances(self, keeps_distances: bool) -> PlannedFaults {
+        let last_step_ns = self.steps.back().map(|(at_ns, _)| *at_ns).filter(|_| keeps_distances);
+        PlannedFaults { last_step_ns, ..self }
+    }
+
+    /// O(steps) if the next step is late, else O(1).
+    fn postpone(&mut self, now_ns: u64) {
+        let (Some(last_ns), Some((next_ns, _))) = (self.last_step_ns, self.steps.front()) else { return };
+        let Some(by_ns) = now_ns.saturating_sub(*next_ns).checked_sub(LATE_NS) else { return };
+        for (at_ns, _) in self.steps.iter_mut().take_while(|(at_ns, _)| *at_ns < last_ns) {
+            *at_ns = at_ns.saturating_add(by_ns).min(last_ns);
+        }
     }
 
     /// While `budget` is spent, no fault is active: those that are, are undone early, and those that are due are skipped.
@@ -185,21 +197,20 @@ impl PlannedFaults {
     }
 
     fn skip(&mut self, now_ns: u64) {
-        while let Some(fault) = self.next_to_apply().filter(|fault| self.is_skipped(fault, now_ns)).cloned() {
+        let is_skipped = self.rests || self.last_step_ns.is_some_and(|last_ns| now_ns >= last_ns);
+        while let Some(fault) =
+            self.due(now_ns).filter(|fault| is_skipped && fault.trigger.is_none()).cloned()
+        {
             self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| id != fault.id));
             lock(&self.unmet.0).insert(fault.id, fault);
         }
     }
 
-    fn next_to_apply(&self) -> Option<&Scheduled> {
-        let (id, action) = step_of(&self.steps.front()?.1.value)?;
+    /// The fault that is to be applied now, if that is the next step.
+    fn due(&self, now_ns: u64) -> Option<&Scheduled> {
+        let (_, op) = self.steps.front().filter(|(at_ns, _)| *at_ns <= now_ns)?;
+        let (id, action) = step_of(&op.value)?;
         self.all.get(&id).filter(|_| action == Action::Apply)
-    }
-
-    fn is_skipped(&self, fault: &Scheduled, now_ns: u64) -> bool {
-        let at_ns = fault.at_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND);
-        let is_late = now_ns.saturating_sub(at_ns) > duration_ns(fault).saturating_add(LATE_NS);
-        fault.trigger.is_none() && now_ns >= at_ns && (self.rests || (self.skips_late && is_late))
     }
 
     /// Those that still wait, live.
@@ -320,8 +331,12 @@ pub fn step_of(value: &Value) -> Option<(u64, Action)> {
 impl Generator for PlannedFaults {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         self.check_triggers(context.time_ns);
-        self.try_again(context.time_ns);
         let budget_ns = self.check_budget(context.time_ns);
+        // The steps of a rest, and new attempts, have their times from now, and not from the plan.
+        if context.any_free() && !self.rests {
+            self.postpone(context.time_ns);
+        }
+        self.try_again(context.time_ns);
         self.skip(context.time_ns);
         let next_check_ns = self.is_watching().then_some(self.checks_at_ns);
         let next_step_ns = self.steps.front().map(|(at_ns, _)| budget_ns.unwrap_or(u64::MAX).min(*at_ns));

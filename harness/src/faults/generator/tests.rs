@@ -30,28 +30,41 @@ fn every_fault_is_applied_and_undone_at_its_time_and_an_undo_comes_before_an_app
 }
 
 #[test]
-fn a_nemesis_that_was_busy_skips_the_faults_whose_time_is_over_unless_each_is_needed() {
+fn a_nemesis_that_was_busy_keeps_the_distances_and_the_end_of_the_plan_unless_each_fault_is_needed() {
     let faults = vec![
-        kill(0, 10, 20, None),
-        kill(1, 20, 5_000, None),
-        kill(2, 1_800, 20, None),
-        kill(3, 900, 50, None),
+        kill(0, 10, 300, None),
+        kill(1, 900, 3_000, None),
+        kill(2, 1_800, 200, None),
+        kill(3, 4_000, 1_000, None),
     ];
-    let steps_at_two_seconds = |skips_late: bool| {
+    // It is free for the first time after two seconds.
+    let steps = |keeps_distances: bool| {
         let schedule = Schedule { faults: faults.clone() };
-        let mut generator =
-            PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default)).skipping_late(skips_late);
-        let (threads, now_ns) = (Threads::new(1, Seed(1)), 2_000 * NANOSECONDS_PER_MILLISECOND);
+        let mut generator = PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default))
+            .keeping_distances(keeps_distances);
+        let (threads, mut now_ns) = (Threads::new(1, Seed(1)), 2_000 * NANOSECONDS_PER_MILLISECOND);
         let mut steps = Vec::new();
-        while generator.peek(&threads.context(now_ns)) == Peek::At(now_ns) {
-            steps.extend(step_of(&generator.take(&threads.context(now_ns)).op.value));
+        while let Peek::At(at_ns) = generator.peek(&threads.context(now_ns)) {
+            if at_ns == now_ns {
+                let step = step_of(&generator.take(&threads.context(now_ns)).op.value);
+                steps.extend(step.map(|(id, action)| (now_ns / NANOSECONDS_PER_MILLISECOND, action, id)));
+            }
+            now_ns = at_ns;
         }
         (steps, generator.unmet().faults().iter().map(|fault| fault.id).collect::<Vec<_>>())
     };
-    let kept = vec![(1, Action::Apply), (2, Action::Apply), (2, Action::Undo)];
-    assert_eq!(steps_at_two_seconds(true), (kept, vec![0, 3]));
-    let (all, skipped) = steps_at_two_seconds(false);
-    assert_eq!((all.len(), skipped.len()), (7, 0));
+    let moved = vec![
+        (2_000, Action::Apply, 0),
+        (2_250, Action::Undo, 0),
+        (2_840, Action::Apply, 1),
+        (3_740, Action::Apply, 2),
+        (3_940, Action::Undo, 2),
+        (5_000, Action::Undo, 1),
+    ];
+    assert_eq!(steps(true), (moved, vec![3]));
+    let (all, skipped) = steps(false);
+    let times_ms: Vec<u64> = all.iter().map(|step| step.0).collect();
+    assert_eq!((times_ms, skipped), (vec![2_000, 2_000, 2_000, 2_000, 2_000, 3_900, 4_000, 5_000], vec![]));
 }
 
 fn budget_of(options: &str) -> Option<OutageBudget> {
@@ -65,6 +78,23 @@ fn the_outage_budget_is_looked_at_each_second_even_if_all_clients_hang() {
     let planned = PlannedFaults::new(&schedule, 30_000, Arc::new(ClusterSignals::default));
     let next = planned.within(budget_of("outage-budget = 30")).peek(&Threads::new(1, Seed(1)).context(7));
     assert_eq!(next, Peek::At(1_000 * NANOSECONDS_PER_MILLISECOND));
+}
+
+#[test]
+fn a_late_nemesis_undoes_all_faults_at_once_when_the_outage_budget_is_spent() {
+    let faults = vec![kill(0, 0, 1_000, None), kill(1, 0, 20_000, None), kill(2, 25_000, 100, None)];
+    let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
+    let mut planned = planned.keeping_distances(true).within(budget_of("outage-budget = 30"));
+    let threads = Threads::new(1, Seed(1));
+    let mut steps_at = |now_ns: u64| {
+        let mut steps = Vec::new();
+        while planned.peek(&threads.context(now_ns)) == Peek::At(now_ns) {
+            steps.extend(step_of(&planned.take(&threads.context(now_ns)).op.value));
+        }
+        steps
+    };
+    assert_eq!(steps_at(0), [(0, Action::Apply), (1, Action::Apply)]);
+    assert_eq!(steps_at(9_000 * NANOSECONDS_PER_MILLISECOND), [(0, Action::Undo), (1, Action::Undo)]);
 }
 
 /// The steps of these faults in 30 s with these options, if operations succeed in all seconds but `lost_s`; and how many were skipped.

@@ -24,7 +24,7 @@ use super::{Fault, Nodes, not_in};
 use crate::evidence::Effect;
 use crate::faketime::ClockMeans;
 use crate::kinds::{Aim, Row};
-use crate::sequences::strobe;
+use crate::sequences::{partitioned_slow_clock, strobe};
 use crate::target::Target;
 
 pub use self::machine::machine_clock_objection;
@@ -108,6 +108,11 @@ pub(super) const KINDS: &[Row] = &[
         "clock-strobe",
         "clocks run far too fast and far too slow by turns, which breaks leases",
         strobe,
+    ),
+    Row::sequence(
+        "clock-partitioned",
+        "the leader is cut off while its clock is twenty times too slow, which breaks leases",
+        partitioned_slow_clock,
     ),
 ];
 
