@@ -44,10 +44,13 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let missing = known().filter(|(_, number, ..)| *number == 0);
     let mut missing: Vec<String> = missing.map(|(.., what, remedy)| format!("{what} ({remedy})")).collect();
     let without_effect = facts.coverage.iter().filter(|(_, coverage)| coverage.took_effect == 0);
-    missing
-        .extend(without_effect.map(|(kind, _)| {
-            format!("{} faults (none took effect; try a longer --time-limit)", clean(kind))
-        }));
+    missing.extend(without_effect.map(|(kind, coverage)| {
+        let kind = clean(kind);
+        match coverage.applied {
+            0 => format!("{kind} faults (none was injected; try --nemesis {kind})"),
+            _ => format!("{kind} faults (none took effect; try a longer --time-limit)"),
+        }
+    }));
     lines.extend((!seen.is_empty()).then(|| seen.join(", ")));
     lines.extend((!missing.is_empty()).then(|| format!("not exercised: {}", missing.join(", "))));
     lines

@@ -91,6 +91,21 @@ fn retries_are_counted_or_not_exercised_only_if_the_clients_report_them() {
 }
 
 #[test]
+fn a_family_that_was_never_injected_is_to_be_asked_for_alone() {
+    let with_pauses = |applied: u64| {
+        let mut run = valid_run();
+        let mut coverage = check("fault-coverage", Validity::Valid, "", vec![]);
+        coverage
+            .statistics
+            .insert("kinds".to_owned(), serde_json::json!({ "pause": { "applied": applied } }));
+        run.verdict = Verdict::of(vec![coverage]);
+        text(&run.inputs(), None, Colour::Never)
+    };
+    assert!(with_pauses(0).contains("pause faults (none was injected; try --nemesis pause)"));
+    assert!(with_pauses(2).contains("pause faults (none took effect; try a longer --time-limit)"));
+}
+
+#[test]
 fn a_leader_that_stays_is_not_exercised_also_if_the_system_shows_no_terms() {
     let with_primaries = |most: usize| {
         let mut run = valid_run();

@@ -91,7 +91,12 @@ impl Node {
         let mut lines = Vec::new();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let text = self.lines.recv_timeout(left).unwrap_or_else(|_| panic!("no event {event}"));
+            let text = self.lines.recv_timeout(left).unwrap_or_else(|why| {
+                panic!(
+                    "no event {event}: {why}. The last lines: {:#?}",
+                    &lines[lines.len().saturating_sub(20)..]
+                )
+            });
             let line: Value = serde_json::from_str(&text).unwrap_or_else(|_| panic!("not JSON: {text}"));
             lines.push(text);
             if line["event"] == event && wanted(&line) {
