@@ -215,11 +215,12 @@ pub fn resolve(mut options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig
     }
     // Few systems sync their directories, because the usual file systems do not need it.
     let mut usual = TestOptions { disk: Some(DiskKind::Journaled), ..TestOptions::default() };
-    // Without a clock of its own, its wall clock is what can be changed; on other machines that takes their real clocks.
+    // Without a clock of its own, its wall clock is what can be changed; on other machines that takes their real clocks. `all` does not ask for it:
+    // the library does not reach many programs, and breaks the timers of others.
     let has_own_clock = system.description.when.contains_key(&Condition::ClockFile);
     let is_here = options.testbed.as_deref().is_none_or(|testbed| testbed == NETNS);
     let names = options.nemesis.iter().flatten();
-    let has_clock_faults = names.into_iter().any(|name| name.starts_with("clock") || name.starts_with("all"))
+    let has_clock_faults = names.into_iter().any(|name| name.starts_with("clock"))
         || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
     usual.clock_by = (has_clock_faults && !has_own_clock && is_here).then_some(ClockBy::Libfaketime);
     let config = options.or(usual).resolve(fresh_seed)?;
@@ -295,9 +296,11 @@ mod tests {
         assert_eq!(nemesis("nemesis = ['all']"), ["all"]);
         let of_etcd = nemesis("system = 'etcd'\nnemesis = ['all=3s']");
         assert!(
-            of_etcd.contains(&"kill=3s".to_owned()) && of_etcd.contains(&"clock=3s".to_owned()),
+            of_etcd.contains(&"kill=3s".to_owned()) && !of_etcd.contains(&"clock=3s".to_owned()),
             "{of_etcd:?}"
         );
+        let by_library = nemesis("system = 'redis'\nnemesis = ['all']\nclock-by = 'libfaketime'");
+        assert!(by_library.contains(&"clock".to_owned()), "{by_library:?}");
         assert!(
             !of_etcd.iter().any(|kind| kind.starts_with("membership") || kind.starts_with("application"))
         );

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use labrys_nemesis::{Family, FaultKind};
 
-use crate::config::{ConfigError, InboundCut, TestConfig};
+use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, TestConfig};
 use crate::testbed::Sent;
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
@@ -91,9 +91,13 @@ impl System {
     }
 
     /// The same test, in which `all` stands only for faults that work on this system: without `commands` in its description there are no
-    /// application and no membership faults.
+    /// application and no membership faults, and without a clock file no clock faults unless libfaketime is chosen.
     pub fn with_its_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
-        if self.description.commands.is_some() {
+        let has_clock = self.description.when.contains_key(&Condition::ClockFile)
+            || config.clock_by == ClockBy::Libfaketime
+            || config.testbed != NETNS;
+        let has_commands = self.description.commands.is_some();
+        if has_commands && has_clock {
             return Ok(config);
         }
         let mut nemesis = Vec::new();
@@ -105,7 +109,8 @@ impl System {
                 continue;
             };
             let all = TestConfig { nemesis: vec!["all".to_owned()], ..config.clone() }.fault_kinds()?;
-            let works = all.iter().filter(|kind| !needs_commands(kind));
+            let works = all.iter().filter(|kind| has_commands || !needs_commands(kind));
+            let works = works.filter(|kind| has_clock || kind.family() != Some(Family::Clock));
             nemesis.extend(works.map(|kind| format!("{kind}{interval}")));
         }
         Ok(TestConfig { nemesis, ..config })

@@ -111,10 +111,11 @@ impl Libfaketime {
             let detail = format!("libfaketime is missing at {library}: {LIBFAKETIME_FIX}");
             return Err(Error::new(ErrorKind::NotFound, detail));
         }
-        if is_statically_linked(program)? {
+        if let Some(why) = why_unreachable(&head_of(program)?) {
             let program = program.display();
-            let detail =
-                format!("{program} is linked statically: libfaketime is for dynamically linked programs");
+            let detail = format!(
+                "{program} {why}, so libfaketime cannot change its clock. Leave out the clock faults"
+            );
             return Err(Error::new(ErrorKind::Unsupported, detail));
         }
         // New ones each time: a process that was killed may have left the old semaphore locked.
@@ -153,15 +154,23 @@ fn semaphore_content() -> Vec<u8> {
     [1_u64, 128, 0, 0].into_iter().flat_map(u64::to_ne_bytes).collect()
 }
 
-/// Whether no loader is named in a program, so that nothing can be loaded with it. A script is not: its interpreter may have one.
-fn is_statically_linked(program: &Path) -> std::io::Result<bool> {
+/// The first page of a program, with its headers and notes. Empty for a name to be looked for; or for none, of which the start itself will tell.
+fn head_of(program: &Path) -> std::io::Result<Vec<u8>> {
     let mut head = Vec::new();
-    match std::fs::File::open(program) {
-        Ok(file) => file.take(4096).read_to_end(&mut head)?,
-        // A name to be looked for; or none, of which the start itself will tell.
-        Err(_) => return Ok(false),
-    };
-    Ok(has_no_interpreter(&head))
+    if let Ok(file) = std::fs::File::open(program) {
+        file.take(4096).read_to_end(&mut head)?;
+    }
+    Ok(head)
+}
+
+/// Why a program with this head reads the clock without the library, if it does. One in Go may load it all the same.
+fn why_unreachable(head: &[u8]) -> Option<&'static str> {
+    // The type and the name of the ELF note with Go's build ID.
+    const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
+    match head.windows(GO_NOTE.len()).any(|bytes| bytes == GO_NOTE) {
+        true => Some("is written in Go"),
+        false => has_no_interpreter(head).then_some("is linked statically"),
+    }
 }
 
 /// Looks for a program header of the kind `PT_INTERP` in the head of a little-endian file of 64 bits.

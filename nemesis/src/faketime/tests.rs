@@ -59,7 +59,7 @@ fn program(kinds: &[u32]) -> Vec<u8> {
 }
 
 #[test]
-fn only_a_program_without_a_loader_is_refused() {
+fn only_a_program_without_a_loader_or_in_go_is_refused() {
     assert!(has_no_interpreter(&program(&[6, 1, 1])));
     assert!(!has_no_interpreter(&program(&[6, 3, 1])));
     assert!(!has_no_interpreter(b"#!/bin/sh\n"));
@@ -67,7 +67,10 @@ fn only_a_program_without_a_loader_is_refused() {
         assert!(!has_no_interpreter(&program(&[6, 1])[..length]), "{length}: too little to check");
     }
     let itself = std::env::current_exe().unwrap();
-    assert!(!is_statically_linked(&itself).unwrap(), "Rust's programs for glibc have one");
+    assert_eq!(why_unreachable(&head_of(&itself).unwrap()), None, "Rust's programs for glibc have one");
+    // As in Debian's etcd 3.4: the sizes of name and content, the type, the name, the content.
+    let in_go = [&program(&[6, 3, 4])[..], b"\x04\0\0\0\x53\0\0\0\x04\0\0\0Go\0\0NnmWVMan"].concat();
+    assert_eq!(why_unreachable(&in_go), Some("is written in Go"));
 }
 
 #[test]
