@@ -273,13 +273,6 @@ impl Host for FakeHost {
                 state.filters.insert(family.to_owned(), changed);
                 String::new()
             }
-            ("mv", ["-f", "--", from, to]) => {
-                let content =
-                    state.files.remove(Path::new(from)).ok_or_else(|| self.error(&command, "no file"))?;
-                state.files.insert(PathBuf::from(to), content);
-                apply_clock_command(&mut state);
-                String::new()
-            }
             ("failpoint", words) => {
                 let daemon =
                     state.daemon.filter(|daemon| state.processes[&daemon.pid] == ProcessState::Running);
@@ -364,7 +357,9 @@ impl Host for FakeHost {
     }
 
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
-        self.begin(format!("write {}", path.display()))?.files.insert(path.to_owned(), content.to_owned());
+        let mut state = self.begin(format!("write {}", path.display()))?;
+        state.files.insert(path.to_owned(), content.to_owned());
+        apply_clock_command(&mut state);
         Ok(())
     }
 }

@@ -31,15 +31,6 @@ pub(crate) fn remove(host: &dyn Host, file: &Path) -> Result<(), HostError> {
     host.run("rm", &["-f", "--", &file.to_string_lossy()]).map(drop)
 }
 
-/// Replaces a file of a host as a whole, by a rename.
-pub(crate) fn replace(host: &dyn Host, file: &Path, content: &[u8]) -> Result<(), HostError> {
-    // Those who answer have a draft beside it, too, of another name.
-    let draft = beside(file, ".order");
-    host.write_file(&draft, content)?;
-    host.run("mv", &["-f", "--", &draft.to_string_lossy(), &file.to_string_lossy()])?;
-    Ok(())
-}
-
 /// Starts a process that takes commands from a file, which is added to its arguments: in the background, apart from the shell's session, and
 /// holding none of its pipes. Gives the file with what it says.
 pub(crate) fn start_process(

@@ -12,6 +12,9 @@ use thiserror::Error;
 use crate::commands::Commands;
 use crate::faketime::ClockMeans;
 
+/// Where the kernel has files about the network of the thread that reads them.
+pub const NETWORK_FILES: &str = "/proc/thread-self/net";
+
 /// What went wrong on a host.
 #[derive(Debug, Error)]
 #[allow(missing_docs, reason = "the messages say what the fields are")]
@@ -133,9 +136,9 @@ pub trait Host: Send + Sync {
         Ok(())
     }
 
-    /// Reads a file of the host.
+    /// Reads a file of the host. Those below [`NETWORK_FILES`] are about the node's network.
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError>;
 
-    /// Writes a file of the host, creating its directory.
+    /// Writes a file of the host, creating its directory. Of a small file, readers get the old content or the new one, never a part.
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError>;
 }

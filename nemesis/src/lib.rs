@@ -53,7 +53,7 @@ pub use faults::{
     PartitionShape, PlannedCut, PowerLoss, PressedProcess, ResourceFault, RestartData,
     machine_clock_objection, may_end_of_memory, pressed_file, remove_control_groups, try_partition,
 };
-pub use host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
+pub use host::{DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal};
 pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};
 pub use kinds::FaultKind;
 pub use lines::FileError;
@@ -65,6 +65,6 @@ pub use record::{InjectedFault, ScheduleWriter, read_schedule};
 pub use replay::{FaultList, TimedFault};
 pub use resolve::{View, resolve};
 pub use sequences::Window;
-pub use serve::{ServeConfig, outlive_the_terminal, serve};
+pub use serve::{ServeConfig, begin_urgent_session, outlive_the_terminal, serve};
 pub use target::{Target, is_reserved};
 pub use trigger::{Condition, Happening, Trigger};

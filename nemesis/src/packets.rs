@@ -1,8 +1,7 @@
 //! Holding packets back: the process that takes them from a queue of the kernel and lets them go on later, or not as they were.
 //!
 //! It runs in the network of the node that receives them, one per fault and node, started by the injector of network faults and ended by it:
-//! it lives as long as the file with its commands, looks for that every [`CHECK_EVERY`], and lets everything go on before it
-//! ends.
+//! it lives as long as the file with its commands, and lets everything go on before it ends.
 //!
 //! Each packet is on its own, so packets that are late by random times overtake each other, as with netem's jitter.
 //!
@@ -55,8 +54,6 @@ const IPV6_HEAD_BYTES: usize = 40;
 
 /// So much is copied of a packet that stays as it is.
 const SOME_BYTES: u16 = 64;
-
-const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 /// How precise times are.
 const NAP: Duration = Duration::from_millis(1);
@@ -136,13 +133,8 @@ pub fn hold_packets(command_file: &Path) -> Result<(), FileError> {
     let command = command.filter(|command| command.queues().next().is_some());
     let command = command.ok_or_else(|| FileError::new(command_file, "it names no queue"))?;
     let mut holder = Holder::new(command).map_err(failed)?;
-    let mut checked_at = Instant::now();
     loop {
-        let mut is_ending = false;
-        if checked_at.elapsed() >= CHECK_EVERY {
-            checked_at = Instant::now();
-            is_ending = !command_file.exists();
-        }
+        let is_ending = !command_file.exists();
         holder.take().map_err(failed)?;
         holder.let_go(is_ending).map_err(failed)?;
         if is_ending {

@@ -8,7 +8,8 @@ use anyhow::Context;
 use labrys_harness::faults::NemesisSetup;
 use labrys_harness::testbed::hosts_from;
 use labrys_nemesis::{
-    Patience, Programs, ServeConfig, hold_packets, limit_cpu, outlive_the_terminal, run_disk, serve,
+    Patience, Programs, ServeConfig, begin_urgent_session, hold_packets, limit_cpu, outlive_the_terminal,
+    run_disk, serve,
 };
 
 use crate::exit::{Failure, Outcome};
@@ -30,6 +31,8 @@ pub fn serve_nemesis(setup: &Path) -> Outcome {
 }
 
 fn serve_faults(setup: &Path) -> anyhow::Result<()> {
+    // A process that leads a group cannot, and shares the processors as any other.
+    let _ = begin_urgent_session();
     outlive_the_terminal().context("leaving the terminal")?;
     let text = std::fs::read(setup).with_context(|| setup.display().to_string())?;
     let setup: NemesisSetup = serde_json::from_slice(&text).with_context(|| setup.display().to_string())?;

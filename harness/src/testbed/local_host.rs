@@ -14,7 +14,10 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use labrys_nemesis::{ClockMeans, DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
+use labrys_nemesis::{
+    ClockMeans, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
+    begin_urgent_session,
+};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::SigSet;
 use nix::unistd::setsid;
@@ -49,6 +52,8 @@ pub struct LocalHost {
     environment: Vec<(String, String)>,
     /// The daemon, if others have started it.
     process: Option<RunningProcess>,
+    /// Whether its commands get the processors before the nodes do.
+    is_urgent: bool,
 }
 
 impl LocalHost {
@@ -78,6 +83,7 @@ impl LocalHost {
             directory: directory.to_owned(),
             environment: Vec::new(),
             process: None,
+            is_urgent: false,
         };
         std::fs::create_dir_all(directory).map_err(|source| host.file_error(directory, source))?;
         Ok(host)
@@ -92,6 +98,11 @@ impl LocalHost {
     /// The same; its daemon is this process of others, if there is one.
     pub fn with_process(self, process: Option<RunningProcess>) -> LocalHost {
         LocalHost { process, ..self }
+    }
+
+    /// The same; its commands [come first](begin_urgent_session) on a busy machine.
+    pub fn with_urgent_commands(self) -> LocalHost {
+        LocalHost { is_urgent: true, ..self }
     }
 
     /// Whether others have started the daemon, so that it stays when all that is Labrys's ends.
@@ -120,18 +131,21 @@ impl LocalHost {
     }
 
     /// Makes `command` start in the node's network, and in a session of its own. So all that it starts can be ended with it. And it has its own share
-    /// of the processors where Linux gives one to each session (sched(7), "The autogroup feature"), as each node has. With one share for all
-    /// commands, faults come late on a busy machine.
+    /// of the processors where Linux gives one to each session (sched(7), "The autogroup feature"), as each node has.
     #[allow(unsafe_code, reason = "pre_exec has no safe form")]
-    fn enter_before_exec(&self, command: &mut Command) {
+    fn enter_before_exec(&self, command: &mut Command, is_urgent: bool) {
         let namespace = self.namespace.clone();
         command.envs(self.environment.iter().cloned());
-        // SAFETY: the closure makes three system calls, which may be made between fork and exec, and does not allocate: an
+        // SAFETY: the closure makes only system calls that may be made between fork and exec, and does not allocate: an
         // errno becomes an `io::Error` without.
         unsafe {
             command.pre_exec(move || {
                 enter_network(namespace.as_deref())?;
-                setsid()?;
+                if is_urgent {
+                    begin_urgent_session()?;
+                } else {
+                    setsid()?;
+                }
                 SigSet::empty().thread_set_mask()?;
                 Ok(())
             });
@@ -188,7 +202,7 @@ impl LocalHost {
         let mut command = Command::new(&spec.program);
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
         command.current_dir(&spec.directory).stdin(Stdio::null()).stdout(out).stderr(err);
-        self.enter_before_exec(&mut command);
+        self.enter_before_exec(&mut command, false);
         command.spawn().map_err(|error| failed(error.to_string()))
     }
 
@@ -287,7 +301,7 @@ impl Host for LocalHost {
         };
         let mut command = Command::new(program);
         command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        self.enter_before_exec(&mut command);
+        self.enter_before_exec(&mut command, self.is_urgent);
         let child = command.spawn().map_err(|error| failed(error.to_string()))?;
         let output = output_within(child, within).map_err(|error| failed(error.to_string()))?;
         if output.status.success() {
@@ -368,12 +382,14 @@ impl Host for LocalHost {
     }
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
-        std::fs::read(path).map_err(|source| self.file_error(path, source))
+        let read = || std::fs::read(path).map_err(|source| self.file_error(path, source));
+        if path.starts_with(NETWORK_FILES) { self.in_network(read)? } else { read() }
     }
 
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
         let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-        made.and_then(|()| std::fs::write(path, content)).map_err(|source| self.file_error(path, source))
+        let written = made.and_then(|()| process::write_atomically(path, content));
+        written.map_err(|source| self.file_error(path, source))
     }
 }
 

@@ -119,14 +119,14 @@ impl NetnsTestbed {
 }
 
 /// The hosts of a testbed, for another process inside it such as the nemesis: those of the nodes, and one called [`CLIENTS`], which
-/// is the harness's own network, for faults of clients' links.
+/// is the harness's own network, for faults of clients' links. Their commands are urgent.
 pub fn hosts_from(config: &NetnsTestbedConfig) -> Result<Vec<Arc<dyn Host>>> {
     let another = "this configuration is of another testbed than the one around this process";
     let is_ours = identity_of(&config.nodes).context(another)? == config.identity;
     ensure!(is_ours, "{another}: its boot, PID namespace or network namespaces are others");
     let mut hosts = local_hosts(config)?;
     hosts.push(clients_host(config)?);
-    Ok(hosts.into_iter().map(|host| Arc::new(host) as Arc<dyn Host>).collect())
+    Ok(hosts.into_iter().map(|host| Arc::new(host.with_urgent_commands()) as Arc<dyn Host>).collect())
 }
 
 /// That of the testbed around this process, which has these nodes.

@@ -24,6 +24,7 @@ pub const SCENES: &[Body] = &[
     ("a_full_disk_is_named_and_leaves_no_daemon", full_disk),
     ("a_number_of_nodes_that_does_not_fit_is_refused", node_count),
     ("a_command_that_does_not_end_is_killed_with_its_children", endless),
+    ("urgent_commands_come_first_and_their_daemons_do_not", urgent),
 ];
 
 pub const BODIES: &[Body] = &[("share_as_nemesis", share_as_nemesis)];
@@ -82,6 +83,20 @@ fn endless(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let child = std::fs::read_to_string(&number)?;
     eventually("the shell's child is gone, too", || !Path::new("/proc").join(child.trim()).exists())?;
     same("commands that end", host.run("echo", &["hello"])?.as_str(), "hello\n")
+}
+
+fn urgent(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
+    const GROUP: &str = "/proc/self/autogroup";
+    let testbed = build(namespaces, 1, arguments)?;
+    let (plain, urgent) = (&testbed.hosts()[0], &hosts_from(testbed.config())?[0]);
+    if plain.run("sh", &["-c", &format!("printf %s -1 > {GROUP}")]).is_err() {
+        println!("skipped: needs root outside of a user namespace, and {GROUP}");
+        return Ok(());
+    }
+    contains(plain.run("cat", &[GROUP])?, "nice 0")?;
+    contains(urgent.run("cat", &[GROUP])?, "nice -10")?;
+    let daemon = urgent.start_daemon(&shell(directory_of(arguments)?, "exec sleep 100000"))?;
+    contains(std::fs::read_to_string(format!("/proc/{}/autogroup", daemon.pid))?, "nice 0")
 }
 
 /// The host of a node as its own type, which can open sockets in the node's network.

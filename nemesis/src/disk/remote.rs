@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::command::{DiskAct, DiskAnswer, DiskCommand, DiskError, DiskKind, errors_file, image_file};
-use crate::files::{answer_file, beside, read, read_json, remove, replace, start_process};
+use crate::files::{answer_file, beside, read, read_json, remove, start_process};
 use crate::host::{Host, HostError, ProcessState};
 use crate::poll::Patience;
 
@@ -183,6 +183,6 @@ impl Remote<'_> {
     fn write(&self, command: &DiskCommand) -> Result<(), HostError> {
         let text = serde_json::to_vec(command)
             .map_err(|error| failed(self.host, "send commands to its disk", error.to_string()))?;
-        replace(self.host, &self.command_file, &text)
+        self.host.write_file(&self.command_file, &text)
     }
 }

@@ -23,7 +23,7 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use labrys_seed::Rng;
 use rand::Rng as _;
@@ -33,7 +33,8 @@ use super::chain::{MANGLE, Wanted};
 use super::injector::{Done, Node, Problem};
 use super::{CLIENTS, Fault, not_in};
 use crate::engine::Engine;
-use crate::files::{remove, start_process};
+use crate::files::{read, remove, start_process};
+use crate::host::NETWORK_FILES;
 use crate::kinds::{Aim, Row};
 use crate::packets::PacketCommand;
 use crate::protocol::ActiveFault;
@@ -315,8 +316,8 @@ pub(super) fn has_queue(node: &Node<'_>) -> Result<bool, Problem> {
         return Ok(false);
     }
     // Without the file the kernel has no queue yet: where it is a module, the first one to be opened loads it.
-    let list = "f=/proc/self/net/netfilter/nfnetlink_queue; [ ! -e $f ] || cat $f";
-    let queues = node.host.run("sh", &["-c", list])?;
+    let queues = read(node.host, &Path::new(NETWORK_FILES).join("netfilter/nfnetlink_queue"))?;
+    let queues = String::from_utf8(queues.unwrap_or_default())?;
     let numbers = [queue_number(node), corrupt_queue_number(node)].map(|number| number.to_string());
     let is_ours = |line: &str| {
         let first = line.split_ascii_whitespace().next();

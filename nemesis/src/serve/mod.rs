@@ -15,6 +15,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use nix::fcntl::{OFlag, open};
+use nix::sys::stat::Mode;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -67,6 +69,21 @@ pub enum ServeError {
 
 fn because(cause: &Option<Box<ServeError>>) -> String {
     cause.as_ref().map(|cause| format!(" (after: {cause})")).unwrap_or_default()
+}
+
+/// Begins a session that comes first on a busy machine, so that faults are not late. That works as root, where Linux shares the processors among
+/// sessions (sched(7), "The autogroup feature"); elsewhere it is a plain session. Sessions that are begun from it, those of nodes too, are plain ones.
+///
+/// May be called between fork and exec: it makes system calls only.
+///
+/// # Errors
+/// This process leads a group.
+pub fn begin_urgent_session() -> nix::Result<()> {
+    nix::unistd::setsid()?;
+    if let Ok(niceness) = open(c"/proc/self/autogroup", OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty()) {
+        let _ = nix::unistd::write(niceness, b"-10");
+    }
+    Ok(())
 }
 
 /// Leaves the terminal's session, and survives SIGINT, SIGTERM and SIGHUP: these are caught and not acted upon, as the end

@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use labrys_nemesis::{ClockMeans, DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
+use labrys_nemesis::{
+    ClockMeans, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
+};
 use nix::sys::signal as system;
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
@@ -119,7 +121,9 @@ impl Host for LocalHost {
     }
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
-        std::fs::read(path).map_err(|source| HostError::File {
+        let in_network = self.namespace_of.zip(path.strip_prefix(NETWORK_FILES).ok());
+        let in_network = in_network.map(|(pid, name)| Path::new(&format!("/proc/{pid}/net")).join(name));
+        std::fs::read(in_network.as_deref().unwrap_or(path)).map_err(|source| HostError::File {
             host: self.name.clone(),
             path: path.to_owned(),
             source,
@@ -129,7 +133,9 @@ impl Host for LocalHost {
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
         let write = || {
             std::fs::create_dir_all(path.parent().unwrap_or(path))?;
-            std::fs::File::create(path)?.write_all(content)
+            let draft = path.with_extension("written");
+            std::fs::File::create(&draft)?.write_all(content)?;
+            std::fs::rename(draft, path)
         };
         write().map_err(|source| HostError::File { host: self.name.clone(), path: path.to_owned(), source })
     }

@@ -26,7 +26,8 @@ fn any_action() -> impl Strategy<Value = Action> {
     let some_nodes = || proptest::sample::subsequence(vec![1_u8, 2, 3], 1..=3);
     let link = (1..=3_u8, 1..=3_u8).prop_filter("no link to itself", |(from, to)| from != to);
     let links = proptest::collection::btree_set(link, 1..5);
-    let what = proptest::sample::select(vec!["iptables-restore", "iptables-save", "signal", "start", "mv"]);
+    let what =
+        proptest::sample::select(vec!["iptables-restore", "iptables-save", "signal", "start", "write"]);
     prop_oneof![
         3 => links.prop_map(|links| Action::Apply(cut(&links.into_iter().collect::<Vec<_>>()))),
         3 => some_nodes().prop_map(|nodes| Action::Apply(pause(&nodes))),

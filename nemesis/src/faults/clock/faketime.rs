@@ -76,7 +76,7 @@ impl DaemonClock for Clock<'_> {
                 next.jumps.remove(&self.node.fault_id());
             }
         }
-        Ok(files::replace(self.node.host, &self.means.file, next.text().as_bytes())?)
+        Ok(self.node.host.write_file(&self.means.file, next.text().as_bytes())?)
     }
 
     fn check(&self, _: u64) -> Done {

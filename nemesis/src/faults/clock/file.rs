@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{DaemonClock, RIGHT_PERMILLE, Watched};
 use crate::faults::injector::{Done, Node, Problem};
-use crate::files::{beside, read_json, replace};
+use crate::files::{beside, read_json};
 use crate::host::ProcessState;
 
 /// Over so long, in the machine's time, is a rate watched: the slightest drift, of a percent, is a hundred microseconds then.
@@ -127,7 +127,7 @@ impl Clock<'_> {
     /// Gives another one, under a new number.
     fn give(&self, rate_permille: u64, jumps_ms: BTreeMap<u64, u64>) -> Done {
         let command = ClockCommand { serial: self.command()?.serial + 1, rate_permille, jumps_ms };
-        Ok(replace(self.node.host, self.file, &serde_json::to_vec(&command)?)?)
+        Ok(self.node.host.write_file(self.file, &serde_json::to_vec(&command)?)?)
     }
 
     /// The answer to the command that it has; `None` if there is nobody who could give one.

@@ -42,6 +42,9 @@ pub(super) enum Manner {
     AtOnce,
 }
 
+/// Each look starts a process on every node. Without a pause, these take the processors from the cluster that is waited for.
+const BETWEEN_LOOKS_MS: u64 = 10;
+
 const NO_LEADER: &str = "no node says that it leads";
 
 impl<'a> Cluster<'a> {
@@ -54,7 +57,7 @@ impl<'a> Cluster<'a> {
         let mut others = node.engine.active_besides(node.fault_id());
         let is_disturbed = others.any(|other| other.resolved.family() != Family::Membership);
         let settle_ms = node.engine.patience.settle_ms / if is_disturbed { 10 } else { 2 };
-        let patience = Patience { settle_ms, ..node.engine.patience };
+        let patience = Patience { settle_ms, poll_ms: BETWEEN_LOOKS_MS, ..node.engine.patience };
         Cluster {
             node,
             nodes: nodes.collect(),

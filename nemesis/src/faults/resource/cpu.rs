@@ -17,7 +17,7 @@ use crate::cpu_limiter::{CpuLimitAnswer, CpuLimitCommand};
 use crate::evidence::{Effect, Limit, LimitMechanism};
 use crate::faults::injector::{Done, Injector, Node, Problem};
 use crate::faults::pause::is_paused;
-use crate::files::{answer_file, read_json, remove, remove_answer, replace, start_process};
+use crate::files::{answer_file, read_json, remove, remove_answer, start_process};
 use crate::host::{ProcessIdentity, ProcessState};
 
 pub(super) struct Cpu;
@@ -160,7 +160,7 @@ impl<'a> CpuLimiter<'a> {
         let serial = last.map_or(1, |last| last.serial + 1);
         let Some(percent) = percent.or(last.map(|last| last.percent)) else { return Ok(()) };
         let command = CpuLimitCommand { serial, process: self.process, percent, is_held };
-        replace(host, &self.file, &serde_json::to_vec(&command)?)?;
+        host.write_file(&self.file, &serde_json::to_vec(&command)?)?;
         if self.living()?.is_none() {
             if self.node.engine.programs.cpu.is_empty() {
                 // Whoever heals has nobody to start, and nobody to tell.
