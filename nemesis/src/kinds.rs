@@ -252,6 +252,8 @@ mod tests {
                 "pause-partitioned" | "clock-partitioned" => vec![Family::Partition],
                 "membership-partitioned" => vec![Family::Partition, Family::Kill],
                 "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => vec![Family::Disk],
+                // The exception: defaults ask for both families.
+                "disk-error-power-cut" => vec![Family::PowerCut],
                 _ => Vec::new(),
             };
             let families: BTreeSet<Family> =

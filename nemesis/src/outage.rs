@@ -33,8 +33,7 @@ pub(crate) fn within_budget<L: Copy>(
     let limited =
         || windows.iter().filter(|(_, window)| window.iter().any(|one| is_limited(&one.fault, config)));
     if limited().any(|(_, window)| window.len() > 1) && limited().any(|(_, window)| window.len() == 1) {
-        // Either sort would soon have all of the budget.
-        outages.each_percent = outages.each_percent * 3 / 4;
+        outages = outages.shared();
     }
     // The faults that the next sequence cuts short, and the others.
     let (mut singles, mut faults) = (Vec::<(L, Scheduled)>::new(), Vec::new());
@@ -64,8 +63,13 @@ pub(crate) fn within_budget<L: Copy>(
 /// Whether the faults of a window are a sequence that comes whole and has the nodes to itself.
 pub(crate) fn is_exclusive(window: &[Scheduled], config: &PlanConfig) -> bool {
     let [first, _, ..] = window else { return false };
-    let is_short = |fault: &Scheduled| ends_ms(fault) - first.at_ms <= config.time_limit_ms / EXCLUSIVE_PART;
+    let is_short = |fault: &Scheduled| ends_ms(fault) - first.at_ms <= longest_exclusive_ms(config);
     window.iter().all(is_short) && window.iter().any(|fault| is_limited(&fault.fault, config))
+}
+
+/// How long a sequence may last that has the nodes to itself.
+pub(crate) fn longest_exclusive_ms(config: &PlanConfig) -> u64 {
+    config.time_limit_ms / EXCLUSIVE_PART
 }
 
 /// Whether there is a budget, and a fault takes a node or the leader.
@@ -73,12 +77,12 @@ fn is_limited(fault: &Fault, config: &PlanConfig) -> bool {
     config.outage_percent < NO_LIMIT && (nodes_lost(fault, config) > 0 || leaderless_ms(fault, 1, 1) > 0)
 }
 
-fn ends_ms(fault: &Scheduled) -> u64 {
+pub(crate) fn ends_ms(fault: &Scheduled) -> u64 {
     fault.at_ms.saturating_add(fault.duration_ms)
 }
 
 #[derive(Clone)]
-struct Outages<'a> {
+pub(crate) struct Outages<'a> {
     config: &'a PlanConfig,
     /// The largest share of the time for the outages of each [`Sort`].
     each_percent: u64,
@@ -106,7 +110,7 @@ struct Loss {
 }
 
 impl Outages<'_> {
-    fn new(config: &PlanConfig) -> Outages<'_> {
+    pub(crate) fn new(config: &PlanConfig) -> Outages<'_> {
         Outages {
             config,
             each_percent: config.outage_percent.into(),
@@ -114,6 +118,11 @@ impl Outages<'_> {
             until_ms: 0,
             active: Vec::new(),
         }
+    }
+
+    /// The same for single faults and sequences together. Without a limit of its own, either sort would soon have all of the budget.
+    pub(crate) fn shared(self) -> Self {
+        Outages { each_percent: self.each_percent * 3 / 4, ..self }
     }
 
     /// The fault, shorter if it has to be; `None` if the budget does not allow it at all.
@@ -128,7 +137,7 @@ impl Outages<'_> {
     }
 
     /// Ends the active faults and adds all of these, unless that would exceed the budget.
-    fn add_sequence(&mut self, faults: &[Scheduled]) -> bool {
+    pub(crate) fn add_sequence(&mut self, faults: &[Scheduled]) -> bool {
         let mut with = Outages { active: Vec::new(), ..self.clone() };
         let fits = faults.iter().all(|fault| with.add(fault, Sort::Sequence));
         if fits {
@@ -339,12 +348,13 @@ mod tests {
 
     #[test]
     fn a_leader_that_is_paused_and_cut_off_at_once_is_one_lost_node() {
-        let faults = plan(Seed(1), &config("pause-partitioned", 3)).faults;
-        let late = || faults.iter().filter(|fault| fault.at_ms > 2_000);
-        let unlimited = plan(Seed(1), &PlanConfig { outage_percent: 100, ..config("pause-partitioned", 3) });
-        let of_unlimited = unlimited.faults.iter().filter(|fault| fault.at_ms > 2_000);
-        let times = |fault: &Scheduled| (fault.at_ms, fault.duration_ms);
-        assert!(late().count() > 20 && late().map(times).eq(of_unlimited.map(times)), "{faults:?}");
+        let config = config("none", 3);
+        let faults = [Fault::Pause { target: Target::Leader }, Fault::partition(PartitionShape::Leader)];
+        let faults =
+            faults.map(|fault| Scheduled { id: 0, at_ms: 2_000, duration_ms: 9_000, fault, trigger: None });
+        let mut outages = Outages::new(&config);
+        assert!(outages.add_sequence(&faults));
+        assert_eq!(outages.spent_ms, [0, FAILOVER_MS]);
     }
 
     #[test]

@@ -16,6 +16,7 @@
 //! must recover by itself, which is where a cluster that got stuck shows.
 //!
 //! With a limit on outages ([`crate::outage`]) the faults of one kind do depend on those of the others, and a sequence has the nodes to itself.
+//! Sequences of any scale then come in [`rotation`].
 //!
 //! Pure: no clock, no randomness but the seed. O(f log f) for f faults.
 
@@ -23,11 +24,12 @@ use std::collections::BTreeMap;
 
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
+use rand::seq::SliceRandom as _;
 use serde::{Deserialize, Serialize};
 
 use crate::faults::Fault;
 use crate::kinds::FaultKind;
-use crate::outage::{is_exclusive, within_budget};
+use crate::outage::{Outages, ends_ms, is_exclusive, longest_exclusive_ms, within_budget};
 use crate::sequences::{Part, Window};
 use crate::trigger::Trigger;
 
@@ -37,8 +39,11 @@ pub const MINIMUM_INTERVAL_MS: u64 = 20;
 /// Mean number of kinds with faults of any scale that are active in an episode. In the simulator, two find as many defects as eight.
 const KINDS_AT_ONCE: u64 = 3;
 
-/// A sequence that has the cluster to itself has its turn as often as one of at most so many kinds: while one lasts, the others are left out anyway.
-const SEQUENCES_IN_TURN: usize = 4;
+/// Fewer kinds of sequences than this rest longer, to leave time to the other kinds of a run.
+const SEQUENCES_FILLING_A_RUN: usize = 4;
+
+/// Usual length of a sequence, in times that the cluster needs to choose a new leader.
+const SEQUENCE_FAILOVERS: u64 = 6;
 
 /// Length of an episode, in times that the cluster needs to choose a new leader: that of the longest fault.
 const EPISODE_FAILOVERS: u64 = 10;
@@ -178,7 +183,7 @@ impl Times {
     /// The cluster needs time to react to each step of a sequence.
     fn draw_window(self, kind: &FaultKind, rng: &mut Rng) -> u64 {
         match self {
-            Times::AnyScale(ms) if kind.is_sequence() => around(ms.saturating_mul(6), rng),
+            Times::AnyScale(ms) if kind.is_sequence() => around(ms.saturating_mul(SEQUENCE_FAILOVERS), rng),
             times => times.draw(rng),
         }
     }
@@ -200,14 +205,15 @@ pub fn plan(seed: Seed, config: &PlanConfig) -> Schedule {
 /// The faults of all kinds in order, not yet numbered, each with the position of its kind in the configuration.
 fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     let seed = seed.fork("plan");
-    let mut windows: Vec<(usize, Vec<Scheduled>)> = Vec::new();
-    for (position, kind) in config.kinds.iter().enumerate() {
-        if !config.kinds[..position].contains(kind) {
-            for window in plan_kind(kind, seed.fork(&kind.stream()), config) {
-                match is_exclusive(&window, config) {
-                    true => windows.push((position, window)),
-                    false => windows.extend(window.into_iter().map(|fault| (position, vec![fault]))),
-                }
+    let kinds =
+        config.kinds.iter().enumerate().filter(|(position, kind)| !config.kinds[..*position].contains(kind));
+    let (in_rotation, others): (Vec<_>, Vec<_>) = kinds.partition(|(_, kind)| is_in_rotation(kind, config));
+    let mut windows = rotation(in_rotation, seed.fork("rotation"), config);
+    for (position, kind) in others {
+        for window in plan_kind(kind, seed.fork(&kind.stream()), config) {
+            match is_exclusive(&window, config) {
+                true => windows.push((position, window)),
+                false => windows.extend(window.into_iter().map(|fault| (position, vec![fault]))),
             }
         }
     }
@@ -215,6 +221,50 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     let mut faults = within_budget(windows, config);
     faults.sort_by_key(|(position, fault)| (fault.at_ms, *position));
     faults
+}
+
+/// Whether a kind is a sequence that has the nodes to itself, and has no interval of its own.
+fn is_in_rotation(kind: &FaultKind, config: &PlanConfig) -> bool {
+    let Times::AnyScale(failover_ms) = config.times(kind) else { return false };
+    let usual_ms = failover_ms.saturating_mul(SEQUENCE_FAILOVERS);
+    usual_ms <= longest_exclusive_ms(config)
+        && is_exclusive(&in_window(kind, &mut Seed(0).rng(), config, 0, usual_ms), config)
+}
+
+/// The windows of such kinds, each with the position of its kind. They follow each other; the next one is of the kind that has waited longest, of those
+/// that the budget allows. With times of their own, they would mostly meet each other, and many runs would have none of a kind, most of all of one that
+/// costs much.
+fn rotation(
+    mut queue: Vec<(usize, &FaultKind)>,
+    seed: Seed,
+    config: &PlanConfig,
+) -> Vec<(usize, Vec<Scheduled>)> {
+    let rng = &mut seed.rng();
+    queue.shuffle(rng);
+    let Some(times) = queue.first().map(|(_, kind)| config.times(kind)) else { return Vec::new() };
+    let (mut outages, mut windows, mut at_ms) = (Outages::new(config).shared(), Vec::new(), times.draw(rng));
+    let rests = (config.kinds.len().min(SEQUENCES_FILLING_A_RUN) / queue.len()).max(1) as u64;
+    for _ in 0..MAXIMUM_STEPS_PER_KIND {
+        let Some((from_ms, until_ms)) = config.fault_period_at(at_ms) else { break };
+        let begins_ms = at_ms.max(from_ms);
+        at_ms = begins_ms.saturating_add(times.usual_ms());
+        for (place, &(position, kind)) in queue.iter().enumerate() {
+            let duration_ms = times.draw_window(kind, rng).min(longest_exclusive_ms(config));
+            let window = in_window(kind, rng, config, begins_ms, duration_ms);
+            let ends_ms = window.iter().map(ends_ms).fold(begins_ms, u64::max);
+            if ends_ms <= until_ms && outages.add_sequence(&window) {
+                windows.push((position, window));
+                queue[place..].rotate_left(1);
+                at_ms = ends_ms.saturating_add(times.draw(rng).saturating_mul(rests));
+                break;
+            }
+        }
+    }
+    queue.retain(|(position, _)| windows.iter().all(|(of, _)| of != position));
+    windows.extend(
+        queue.into_iter().filter_map(|(position, kind)| Some((position, only_window(kind, rng, config)?))),
+    );
+    windows
 }
 
 /// The kinds that were asked for and of which the plan of `seed` has no fault, each with the reason, in words.
@@ -261,9 +311,7 @@ fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Vec<Sched
         if work.is_empty() {
             break;
         }
-        let kinds = config.kinds.len();
-        let kinds = if is_exclusive(&work, config) { kinds.min(SEQUENCES_IN_TURN) } else { kinds };
-        if times.has_turn(seed, kinds, at_ms) {
+        if times.has_turn(seed, config.kinds.len(), at_ms) {
             windows.push(work);
         }
         free_from_ms = at_ms.saturating_add(duration_ms).saturating_add(times.draw(rng));
@@ -392,6 +440,40 @@ mod tests {
         let combinations: BTreeSet<BTreeSet<Family>> =
             episodes.map(|faults| faults.iter().map(|fault| fault.fault.family()).collect()).collect();
         assert!(combinations.len() > 80, "{combinations:?}");
+    }
+
+    #[test]
+    fn within_a_budget_nearly_every_run_has_each_kind_of_sequence_also_the_costly_ones() {
+        let names = "pause-partitioned,kill-election,power-cut-staggered,power-cut-syncing,power-cut-loop,clock-partitioned,\
+                     disk-error-power-cut,membership-partitioned,partition:leader,kill:leader";
+        let config = PlanConfig { failover_ms: 300, outage_percent: 30, ..config(names, 0, 30_000) };
+        let missing = (0..50).flat_map(|seed| kinds_without_faults(Seed(seed), &config));
+        let missing: Vec<_> = missing.filter(|(kind, _)| kind.is_sequence()).collect();
+        // Of 400. Single faults can spend the budget that a sequence has counted on.
+        assert!(missing.len() <= 4, "{missing:?}");
+    }
+
+    #[test]
+    fn a_run_of_only_thirty_failovers_nearly_always_has_its_sequence() {
+        for (names, outage_percent) in
+            [("pause-partitioned,kill:one,network,disk", 30), ("pause-partitioned", 10)]
+        {
+            let config = PlanConfig { failover_ms: 1_000, outage_percent, ..config(names, 0, 30_000) };
+            let lacks = |seed: &u64| {
+                kinds_without_faults(Seed(*seed), &config).iter().any(|(kind, _)| kind.is_sequence())
+            };
+            assert!((0..100).filter(lacks).count() <= 3, "{names}");
+        }
+    }
+
+    #[test]
+    fn one_kind_of_sequence_leaves_half_of_the_time_to_other_kinds() {
+        let names = "pause-partitioned,kill:one,network,disk";
+        let config = PlanConfig { failover_ms: 300, outage_percent: 30, ..config(names, 0, 600_000) };
+        let faults = plan(Seed(1), &config).faults;
+        let cuts = faults.iter().filter(|fault| fault.fault.family() == Family::Partition);
+        let percent = cuts.map(|fault| fault.duration_ms).sum::<u64>() / 6_000;
+        assert!((30..50).contains(&percent), "{percent}");
     }
 
     #[test]

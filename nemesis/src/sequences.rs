@@ -176,6 +176,20 @@ pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<Part> {
     parts
 }
 
+/// The disks of a minority fail for a moment. The nodes have time to write more, and then lose power. One that has ignored the error works on from its
+/// memory; what it has left on the disk shows only if it starts before a snapshot replaces that (Rebello and others, *Can Applications Recover from fsync
+/// Failures?*, ATC 2020).
+pub(crate) fn power_cut_after_error(rng: &mut Rng, window: Window) -> Vec<Part> {
+    let target =
+        Target::Numbers(some_numbers(rng, 1..=largest_minority(window.node_count), window.node_count));
+    let fault = if rng.random() { DiskFault::Full } else { DiskFault::SyncFails };
+    let step_ms = window.duration_ms.div_ceil(16);
+    vec![
+        part(0, step_ms, Fault::Disk { target: target.clone(), fault }),
+        part(window.duration_ms / 8, step_ms, Fault::PowerCut { target, loss: PowerLoss::Everything }),
+    ]
+}
+
 /// So slow that many writes wait for each sync, and so fast that a third of the window has several.
 fn slow_syncs(target: Target, window: Window) -> Fault {
     Fault::Disk { target, fault: DiskFault::SlowSyncMs((window.duration_ms / 10).clamp(5, 300)) }
@@ -385,6 +399,17 @@ mod tests {
                 let up_ms = cuts[1].offset_ms - cuts[0].offset_ms - cuts[0].duration_ms;
                 prop_assert!((4..=9).contains(&(up_ms / sync_ms)), "{parts:?}");
             }
+        }
+
+        #[test]
+        fn a_minority_can_write_between_the_error_of_its_disks_and_the_power_cut(
+            seed in any::<u64>(), node_count in 3..10_usize, duration_ms in 500..20_000_u64
+        ) {
+            let parts = power_cut_after_error(&mut Seed(seed).rng(), Window { node_count, duration_ms });
+            let [error, cut] = &parts[..] else { panic!("{parts:?}") };
+            let Fault::PowerCut { target: Target::Numbers(nodes), .. } = &cut.fault else { panic!("{parts:?}") };
+            prop_assert!(2 * nodes.len() < node_count && error.fault.target() == cut.fault.target(), "{parts:?}");
+            prop_assert!(cut.offset_ms >= error.duration_ms + duration_ms / 20, "{parts:?}");
         }
 
         #[test]

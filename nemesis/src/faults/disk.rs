@@ -26,6 +26,7 @@ use crate::disk::{DiskAct, DiskAnswer, DiskKind, DiskOutcome, Remote};
 use crate::evidence::Effect;
 use crate::kinds::{Aim, Row};
 use crate::poll::Patience;
+use crate::sequences;
 use crate::target::Target;
 
 /// What happens to a node's disk.
@@ -104,6 +105,11 @@ pub(super) const KINDS: &[Row] = &[
     Row::new("disk-errors", "writes or syncs of a minority's disks fail", |rng, aim| {
         disk(aim.few(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
     }),
+    Row::sequence(
+        "disk-error-power-cut",
+        "a minority's disks are full, or a sync fails; soon after that, these nodes lose power",
+        sequences::power_cut_after_error,
+    ),
     Row::new(
         "disk-read-errors",
         "reads of a minority's disks fail, one or all (not in the simulator)",

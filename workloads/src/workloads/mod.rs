@@ -31,7 +31,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "reads, writes and compare-and-set on independent keys; must be linearizable",
         model: "cas-register",
         clients: register::NAME,
-        weight: 4,
+        weight: 3,
         build: register::build,
     },
     WorkloadEntry {
@@ -47,7 +47,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         summary: "transactions that append to lists and read them; must be isolated from each other",
         model: "list-append",
         clients: transactions::LIST_APPEND,
-        weight: 4,
+        // A list shows a lost or repeated write for ever; in a register, the next write hides it.
+        weight: 6,
         build: transactions::list_append,
     },
     WorkloadEntry {

@@ -65,6 +65,7 @@ fn a_correct_store_is_valid_under_each_of_these_kinds_and_they_have_effects() {
         "clock-strobe",
         "clock-partitioned",
         "power-cut-loop",
+        "disk-error-power-cut",
         "partition-leader-minority",
         "partition-inbound:leader",
         "partition-outbound:leader",

@@ -55,8 +55,12 @@ pub const SEEDS_IN_A_BLOCK: u64 = 10;
 /// Kinds of faults that can drop old changes. A watch that has still to return them then fails, and the verdict is unknown.
 const COMPACTING: [&str; 3] = ["all", "application", "application-compact"];
 
-/// Kinds of faults that drop only packets with data, as the liveness check does. Machines with network faults have the module for that.
-const DROPPING_DATA: [&str; 2] = ["partition-inbound-data", "membership-partitioned"];
+/// Kinds of faults that need a second family. The first two drop only packets with data: machines with network faults have the module for that.
+const ALSO_NEEDED: [(&str, Family); 3] = [
+    ("partition-inbound-data", Family::Network),
+    ("membership-partitioned", Family::Network),
+    ("disk-error-power-cut", Family::PowerCut),
+];
 
 /// The given options, and what `seed` draws for those that are missing. `missing` are the families of faults that the testbed does not support.
 pub fn drawn(given: TestOptions, seed: Seed, description: &Description, missing: &[Family]) -> TestOptions {
@@ -358,7 +362,7 @@ impl<'a> Swarm<'a> {
         let has_failpoints = self.description.when.contains_key(&Condition::Failpoints);
         let window = Window { node_count: nodes, duration_ms: 1_000 };
         is_supported
-            && (self.has_family(Family::Network) || !DROPPING_DATA.contains(&kind.what()))
+            && ALSO_NEEDED.iter().all(|(what, family)| *what != kind.what() || self.has_family(*family))
             && (has_failpoints || kind.what() != "application-failpoint")
             && !kind.generate(&mut Seed(0).rng(), window).is_empty()
     }

@@ -8,8 +8,8 @@ use labrys_nemesis::Family;
 
 use crate::config::InboundCut;
 
-/// Numbers of nodes.
-pub const NODES: &[(u32, usize)] = &[(5, 3), (4, 5), (1, 7)];
+/// Numbers of nodes. With seven, faults take so long on a small machine that half of a plan is left out.
+pub const NODES: &[(u32, usize)] = &[(1, 3), (1, 5)];
 
 /// Numbers of keys in use at the same time. Few, so that many clients meet on each.
 pub const KEYS: &[(u32, usize)] = &[(1, 1), (4, 2), (3, 5)];
@@ -27,8 +27,8 @@ pub const OPS_PER_LEASE: u64 = 2_000;
 /// Whether each write has a value of its own. With few values, writes without an outcome soon explain whatever is read.
 pub const UNIQUE_VALUES: &[(u32, bool)] = &[(3, true), (1, false)];
 
-/// Operations per second, all clients together, on real nodes.
-pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (2, 1000.0)];
+/// Operations per second, all clients together, on real nodes. Many bugs show only to an operation within a millisecond of another one.
+pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (8, 1000.0)];
 
 /// The same in the simulator, where each operation costs computing time.
 pub const RATES_SIMULATED: &[(u32, f64)] = &[(4, 50.0), (4, 100.0), (1, 200.0)];
@@ -125,17 +125,8 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
     ),
     (Family::Clock, 80, &[(1, "clock-partitioned")]),
     (Family::Clock, 50, &[(2, "clock"), (2, "clock-jump"), (2, "clock-skew"), (1, "clock-strobe")]),
-    (
-        Family::Disk,
-        60,
-        &[
-            (2, "disk"),
-            (2, "disk-slow:all"),
-            (1, "disk-slow:leader"),
-            (2, "disk-full"),
-            (1, "disk-sync-fails"),
-        ],
-    ),
+    (Family::Disk, 60, &[(1, "disk-error-power-cut")]),
+    (Family::Disk, 50, &[(2, "disk"), (2, "disk-slow:all"), (1, "disk-slow:leader")]),
     (Family::Application, 30, &[(1, "application"), (1, "application-failpoint")]),
     (Family::Membership, 90, &[(1, "membership-partitioned")]),
     (Family::Membership, 35, &[(1, "membership"), (1, "membership-remove"), (1, "membership-transfer")]),

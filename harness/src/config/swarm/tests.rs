@@ -96,12 +96,12 @@ fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
         Description::parse(&SYSTEM.replace("'lease', 'watch']", offered), Path::new("system.toml"));
     let description = description.expect("a description");
     let workload = |seed| drawn(TestOptions::default(), Seed(seed), &description, &[]).workload;
-    let workloads: Vec<String> = (7_000..7_036).filter_map(workload).collect();
+    let workloads: Vec<String> = (7_000..7_038).filter_map(workload).collect();
     for ten in workloads.windows(10) {
         assert!(main.iter().all(|name| ten.iter().any(|drawn| drawn == name)), "{ten:?}");
     }
     let count = |name: &str| workloads.iter().filter(|drawn| *drawn == name).count();
-    assert_eq!(["register", "lock", "bank"].map(count), [8, 4, 2], "twice their weights");
+    assert_eq!(["register", "lock", "bank"].map(count), [6, 4, 2], "twice their weights");
     assert_eq!(in_turn(&[(0, "never")], 1), None);
 }
 
@@ -111,7 +111,7 @@ fn the_seeds_of_a_block_have_each_value_as_often_as_its_weight_says_and_other_bl
     for first in (0..300).step_by(10) {
         let runs: Vec<TestConfig> = (first..first + 10).map(|seed| resolved("", seed)).collect();
         let with_nodes = |nodes| runs.iter().filter(|run| run.nodes == nodes).count();
-        assert_eq!([3, 5, 7].map(with_nodes), [5, 4, 1], "from seed {first}");
+        assert_eq!([3, 5].map(with_nodes), [5, 5], "from seed {first}");
         let is_plain = |run: &&TestConfig| run.option.contains(&"reads=plain".to_owned());
         assert_eq!(runs.iter().filter(is_plain).count(), 5, "from seed {first}");
         pairs.extend(runs.iter().map(|run| (run.nodes, run.key_count)));
@@ -241,8 +241,11 @@ fn a_testbed_gets_only_what_it_supports() {
     assert!({ kinds }.all(|kind| !kind.starts_with("disk") && !kind.starts_with("power-cut")));
     for seed in 0..200 {
         let options = drawn(TestOptions::default(), Seed(seed), &description, &[Family::Network]);
-        let drops_data = options.nemesis.iter().flatten().any(|kind| DROPPING_DATA.contains(&what(kind)));
+        let drops_data =
+            options.nemesis.iter().flatten().any(|kind| ALSO_NEEDED.contains(&(what(kind), Family::Network)));
         assert!(!drops_data && options.inbound_cut.is_none(), "{options:?}");
+        let options = drawn(TestOptions::default(), Seed(seed), &description, &[Family::PowerCut]);
+        assert!(options.nemesis.iter().flatten().all(|kind| !kind.contains("power-cut")), "{options:?}");
     }
 }
 
