@@ -355,6 +355,11 @@ mod tests {
         let mut outages = Outages::new(&config);
         assert!(outages.add_sequence(&faults));
         assert_eq!(outages.spent_ms, [0, FAILOVER_MS]);
+        // As two lost nodes, the pauses would be outages, and could not take more than the budget.
+        let planned = plan(Seed(1), &PlanConfig { kinds: kinds("pause-partitioned"), ..config }).faults;
+        let pauses = planned.iter().filter(|fault| matches!(fault.fault, Fault::Pause { .. }));
+        let paused_ms: u64 = pauses.map(|fault| fault.duration_ms).sum();
+        assert!(planned.len() > 20 && paused_ms > LIMIT_MS * 40 / 100, "{planned:?}");
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub enum ClockBy {
     #[value(alias = "orders")]
     #[serde(alias = "orders")]
     Own,
-    /// The wall clock of the process, by the library libfaketime; works for any dynamically linked program
+    /// The wall clock of the process, by the library libfaketime; works for dynamically linked programs that are not written in Go
     Libfaketime,
 }
 

@@ -1,4 +1,4 @@
-//! libfaketime: the wall clock of a dynamically linked program, whatever it is, made to run wrong and right again from outside.
+//! libfaketime: the wall clock of a dynamically linked program, made to run wrong and right again from outside.
 //!
 //! The library (`LD_PRELOAD`) stands between a program and the clock functions of its C library, and reads before each answer what clock
 //! is wanted from a file, which whoever injects faults replaces as a whole. What a program is started with for that is
@@ -67,7 +67,7 @@ pub fn find_libfaketime() -> Result<PathBuf, Vec<PathBuf>> {
 pub enum ClockMeans {
     /// It takes commands about its clock from this file: `labrys-store --clock-file`.
     File(PathBuf),
-    /// It is started under libfaketime, as any dynamically linked program can be.
+    /// It is started under libfaketime, as most dynamically linked programs can be.
     Libfaketime(Box<Libfaketime>),
 }
 

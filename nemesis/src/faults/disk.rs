@@ -107,7 +107,7 @@ pub(super) const KINDS: &[Row] = &[
     }),
     Row::sequence(
         "disk-error-power-cut",
-        "a minority's disks are full, or a sync fails; soon after that, these nodes lose power",
+        "a minority loses power soon after a full disk or a failed sync",
         sequences::power_cut_after_error,
     ),
     Row::new(
