@@ -143,7 +143,7 @@ pub(crate) fn shortened(text: &str, limit: usize) -> String {
 }
 
 /// Text cut into lines of at most `limit` characters, at spaces; at most `lines` of them. Of a longer word, the beginning is shown.
-pub(crate) fn wrapped(text: &str, limit: usize, lines: usize) -> Vec<String> {
+pub fn wrapped(text: &str, limit: usize, lines: usize) -> Vec<String> {
     let mut wrapped: Vec<String> = Vec::new();
     for word in text.split(' ') {
         let is_long = word.chars().count() > limit;

@@ -39,5 +39,6 @@ pub mod summary;
 mod surviving;
 mod violations;
 
+pub use describe::wrapped;
 pub use inputs::{Inputs, RunDescription};
 pub use surviving::linearizations;

@@ -11,6 +11,7 @@ use labrys_seed::Seed;
 use labrys_simulation::defects::{DEFECTS, DefectFile};
 use serde_json::{Value, json};
 
+use crate::commands::at_least_one;
 use crate::commands::child_run::RunResult;
 use crate::commands::in_parallel::{in_parallel, jobs};
 use crate::commands::{defects_by_defaults, defects_in_simulator, generated_part};
@@ -66,7 +67,7 @@ pub struct Arguments {
     #[arg(long, value_name = "DURATION", default_value = "600s", value_parser = humantime::parse_duration)]
     pub(super) budget: Duration,
     /// Number of runs at the same time. Real nodes that share too few cores are slow, and show less [default: 1; in the simulator, the number of cores]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
     jobs: Option<u64>,
     /// With --testbed sim: do not reduce the failing runs to smaller ones
     #[arg(long)]

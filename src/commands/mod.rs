@@ -41,6 +41,12 @@ pub fn format_named(name: &str) -> Result<Format, String> {
     Format::named(name).ok_or_else(|| format!("unknown format `{name}`. Formats: {}", known()))
 }
 
+/// The value of an option that says how many there are to be of something.
+pub fn at_least_one(text: &str) -> Result<u64, String> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| "use a whole number, at least 1".to_owned())
+}
+
 pub fn order_named(name: &str) -> Result<OrderBy, String> {
     let known = OrderBy::NAMED.iter().find(|(known, _)| *known == name);
     known.map(|(_, order_by)| *order_by).ok_or_else(|| "use record or time".to_owned())

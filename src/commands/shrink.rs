@@ -12,6 +12,7 @@ use labrys_simulation::failure::Failure as Violation;
 use labrys_simulation::shrink::{Limits, Shrunk, Size, reproductions, shrink};
 use serde_json::{Value, json};
 
+use super::at_least_one;
 use super::sim::{described, failure};
 use super::test::run_of;
 use crate::diagram;
@@ -48,14 +49,14 @@ pub struct Arguments {
     property: Option<String>,
     /// Largest number of simulated runs
     #[arg(long, value_name = "N", default_value_t = Limits::default().runs,
-        value_parser = clap::value_parser!(u64).range(1..))]
+        value_parser = at_least_one)]
     runs: u64,
     /// Number of seeds with which each smaller run is tried
     #[arg(long, value_name = "N", default_value_t = Limits::default().seeds,
-        value_parser = clap::value_parser!(u64).range(1..))]
+        value_parser = at_least_one)]
     seeds_per_step: u64,
     /// Number of seeds with which the faults of the result are simulated, and those of a real run at most
-    #[arg(long, value_name = "N", default_value_t = REPRODUCTION_SEEDS, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = REPRODUCTION_SEEDS, value_parser = at_least_one)]
     reproduction_seeds: u64,
     /// File to write; the picture gets the same name with .svg [default: shrunk.toml in the run directory, or in this directory]
     #[arg(long, value_name = "FILE")]
@@ -157,6 +158,8 @@ fn check_name(property: &str) -> anyhow::Result<()> {
 fn given(arguments: &Arguments) -> anyhow::Result<(TestConfig, bool)> {
     let (mut file, mut was_real) = (None, false);
     if let Some(from) = &arguments.from {
+        let mend = "Give the directory of a run, or a TOML file with its options";
+        anyhow::ensure!(from.exists(), "{}: there is no such file or directory. {mend}", from.display());
         let is_run = from.is_dir();
         let path = if is_run { from.join("test.toml") } else { from.clone() };
         let mut options = TestOptions::read(&path)?;

@@ -18,6 +18,7 @@ use labrys_seed::Seed;
 use labrys_simulation::{Ended, Simulated};
 use serde_json::{Value, json};
 
+use super::at_least_one;
 use super::child_run::RunResult;
 use super::in_parallel::jobs;
 use super::many_seeds::{Brief, HowToSimulate, simulate_seeds, simulate_within};
@@ -49,7 +50,7 @@ pub struct Arguments {
     #[command(flatten)]
     options: TestOptions,
     /// Number of runs, with seeds from --seed on, or from 1. Unset: one run, with a report
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
     seeds: Option<u64>,
     /// Continue after a run that failed
     #[arg(long, requires = "seeds")]
@@ -58,7 +59,7 @@ pub struct Arguments {
     #[arg(long, value_name = "K/N", requires = "seeds")]
     shard: Option<Shard>,
     /// Number of runs at the same time [default: number of cores]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
     jobs: Option<u64>,
     /// Print the result as JSON on standard output
     #[arg(long)]

@@ -28,6 +28,7 @@ use tokio::sync::watch;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
+use crate::commands::at_least_one;
 use crate::commands::child_run::first_violation;
 use crate::commands::describe_run;
 use crate::commands::sim::failure;
@@ -87,10 +88,10 @@ pub struct Arguments {
     #[command(flatten)]
     outputs: PipelineFiles,
     /// Number of runs, with seeds from --seed on; stops at the first that is not valid
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = at_least_one)]
     test_count: u64,
     /// Number of runs with the same seed. Real nodes run a little differently each time; prints how many runs are invalid
-    #[arg(long, value_name = "N", conflicts_with = "test_count", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", conflicts_with = "test_count", value_parser = at_least_one)]
     repeat: Option<u64>,
     /// Complete configuration as TOML, from the process outside the namespaces to the process inside
     #[arg(long, hide = true, value_name = "TOML")]
@@ -99,7 +100,11 @@ pub struct Arguments {
 
 /// The text below the options in `--help`.
 pub fn after_help() -> String {
-    let row = |name: &str, summary: &str| format!("  {name:<28}{summary}\n");
+    // Clap would continue a long line below the name.
+    let row = |name: &str, summary: &str| {
+        let lines = labrys_reports::wrapped(summary, 70, usize::MAX);
+        format!("  {name:<28}{}\n", lines.join(&format!("\n{:30}", "")))
+    };
     let kinds: String = FaultKind::all().map(|kind| row(kind.what(), kind.summary())).collect();
     let workloads: String = WORKLOADS.iter().map(|workload| row(workload.name, workload.summary)).collect();
     format!("{EXAMPLES}{kinds}\nWorkloads (see docs/workloads.md):\n{workloads}")

@@ -11,6 +11,7 @@ use super::file::GateFile;
 use super::queue::{QueuedResults, QueuedRun, perform};
 use super::results::Results;
 use super::{GateOptions, PRINT, add, print, run_gate};
+use crate::commands::at_least_one;
 use crate::exit::{Failure, Outcome};
 use crate::pipeline::Pipeline;
 use crate::shard::Shard;
@@ -31,7 +32,7 @@ pub struct Arguments {
     #[arg(long, value_name = "URL")]
     queue: ServerAddr,
     /// Number of runs of a single campaign: the file has options of `labrys test`. The time is not limited, unless --budget is set
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
     seeds: Option<u64>,
     #[command(flatten)]
     gate: GateOptions,
