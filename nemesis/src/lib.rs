@@ -63,7 +63,7 @@ pub use poll::Patience;
 pub use protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};
 pub use record::{InjectedFault, ScheduleWriter, read_schedule};
 pub use replay::{FaultList, TimedFault};
-pub use resolve::{View, resolve};
+pub use resolve::{Resolver, View, resolve};
 pub use sequences::Window;
 pub use serve::{ServeConfig, begin_urgent_session, outlive_the_terminal, serve};
 pub use target::{Target, is_reserved};

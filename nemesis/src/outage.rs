@@ -125,6 +125,11 @@ impl Outages<'_> {
         Outages { each_percent: self.each_percent * 3 / 4, ..self }
     }
 
+    /// From when on the faults so far leave the cluster a majority and a leader.
+    pub(crate) fn until_ms(&self) -> u64 {
+        self.until_ms
+    }
+
     /// The fault, shorter if it has to be; `None` if the budget does not allow it at all.
     fn fit(&mut self, mut fault: Scheduled) -> Option<Scheduled> {
         while !self.add(&fault, Sort::Single) {
@@ -146,16 +151,28 @@ impl Outages<'_> {
         fits
     }
 
+    /// Whether a sequence would spend none of the budget.
+    pub(crate) fn costs_nothing(&self, faults: &[Scheduled]) -> bool {
+        let mut with = self.clone();
+        with.add_sequence(faults) && with.spent_ms == self.spent_ms
+    }
+
     /// Adds a fault, unless the outages up to the end of its own would exceed the budget.
     fn add(&mut self, fault: &Scheduled, sort: Sort) -> bool {
         let at_ms = fault.at_ms;
         self.active.retain(|loss| loss.ends_ms > at_ms);
-        let nodes = nodes_lost(&fault.fault, self.config);
+        // A sequence removes members that are cut off anyway, or asks a leader that has no majority. If its successor is asked, too, the cluster
+        // stands still until the partition ends. That is not counted: with it, a fifth of the plans had no room for such a sequence.
+        let is_of_members = matches!((sort, &fault.fault), (Sort::Sequence, Fault::Membership { .. }));
+        let nodes = if is_of_members { 0 } else { nodes_lost(&fault.fault, self.config) };
         let is_certain =
             |target: &&Target| nodes > 0 && matches!(target, Target::Leader | Target::Numbers(_));
         let of = fault.fault.target().filter(is_certain).map(|target| (at_ms, target.clone()));
         self.active.push(Loss { ends_ms: ends_ms(fault), nodes, of });
-        let without_leader_ms = leaderless_ms(&fault.fault, fault.duration_ms, self.config.failover_ms);
+        let without_leader_ms = match nodes > 0 && begins_sequence_at_leader(fault) {
+            true => self.config.failover_ms,
+            false => leaderless_ms(&fault.fault, fault.duration_ms, self.config.failover_ms),
+        };
         let ends_ms = match self.majority_is_back_ms(at_ms) {
             back_ms if back_ms > at_ms => back_ms.saturating_add(self.config.failover_ms),
             _ => at_ms.saturating_add(without_leader_ms),
@@ -241,6 +258,12 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
         Fault::Kill { .. } | Fault::PowerCut { .. } | Fault::Membership { .. } => failover_ms,
         _ => duration_ms.min(failover_ms),
     }
+}
+
+/// Whether a fault is a first step of a sequence, and is aimed at the number that the leader has there.
+fn begins_sequence_at_leader(fault: &Scheduled) -> bool {
+    fault.sequence_at_ms == Some(fault.at_ms)
+        && matches!(fault.fault.target(), Some(Target::Numbers(numbers)) if numbers.contains(&1))
 }
 
 /// Whether the leader is surely, or most probably, in a target.
@@ -350,8 +373,7 @@ mod tests {
     fn a_leader_that_is_paused_and_cut_off_at_once_is_one_lost_node() {
         let config = config("none", 3);
         let faults = [Fault::Pause { target: Target::Leader }, Fault::partition(PartitionShape::Leader)];
-        let faults =
-            faults.map(|fault| Scheduled { id: 0, at_ms: 2_000, duration_ms: 9_000, fault, trigger: None });
+        let faults = faults.map(|fault| Scheduled::at(2_000, 9_000, fault));
         let mut outages = Outages::new(&config);
         assert!(outages.add_sequence(&faults));
         assert_eq!(outages.spent_ms, [0, FAILOVER_MS]);
@@ -411,12 +433,28 @@ mod tests {
             let removal = Fault::Membership { target: Target::Numbers(vec![removed]), change };
             let mut outages = Outages::new(&config);
             [cut, removal].map(|fault| {
-                let fault = Scheduled { id: 0, at_ms: 4_000, duration_ms: 4_000, fault, trigger: None };
+                let fault = Scheduled::at(4_000, 4_000, fault);
                 outages.fit(fault).map(|fault| fault.duration_ms)
             })
         };
         assert_eq!(durations_ms(1), [Some(4_000), Some(4_000)]);
         assert_eq!(durations_ms(2), [Some(4_000), Some(1_000)], "two of three nodes are an outage");
+    }
+
+    #[test]
+    fn a_sequence_that_cuts_off_a_minority_and_removes_others_costs_an_election_if_the_leader_is_cut_off() {
+        let config = config("none", 5);
+        let spent_ms = |apart: [usize; 2]| {
+            let cut = Fault::partition(PartitionShape::Apart(Target::Numbers(apart.to_vec())));
+            let change = crate::faults::MembershipChange::Remove;
+            let removal = Fault::Membership { target: Target::Numbers(vec![3, 4]), change };
+            let step =
+                |fault| Scheduled { sequence_at_ms: Some(2_000), ..Scheduled::at(2_000, 9_000, fault) };
+            let mut outages = Outages::new(&config);
+            assert!(outages.add_sequence(&[cut, removal].map(step)));
+            outages.spent_ms
+        };
+        assert_eq!([spent_ms([1, 2]), spent_ms([3, 4])], [[0, FAILOVER_MS], [0, 0]]);
     }
 
     #[test]
@@ -426,9 +464,7 @@ mod tests {
         let durations_ms =
             [(4_000, 1_000, 1), (4_000, 6_000, 1), (6_000, 4_000, 2)].map(|(at_ms, duration_ms, node)| {
                 let fault = Fault::Pause { target: Target::Numbers(vec![node]) };
-                outages
-                    .fit(Scheduled { id: 0, at_ms, duration_ms, fault, trigger: None })
-                    .map(|fault| fault.duration_ms)
+                outages.fit(Scheduled::at(at_ms, duration_ms, fault)).map(|fault| fault.duration_ms)
             });
         assert_eq!(durations_ms, [Some(1_000), Some(6_000), Some(2_000)]);
     }

@@ -65,6 +65,16 @@ pub struct Scheduled {
     /// What it waits for from `at_ms` on, if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trigger: Option<Trigger>,
+    /// When the sequence begins of which it is a step, if it is one. All steps then have the same `leader`: see [`resolve`](crate::resolve).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sequence_at_ms: Option<u64>,
+}
+
+impl Scheduled {
+    /// A single fault with the number 0 that waits for nothing but its time.
+    pub fn at(at_ms: u64, duration_ms: u64, fault: Fault) -> Scheduled {
+        Scheduled { id: 0, at_ms, duration_ms, fault, trigger: None, sequence_at_ms: None }
+    }
 }
 
 /// The faults of a run, in order of `at_ms`.
@@ -183,7 +193,10 @@ impl Times {
     /// The cluster needs time to react to each step of a sequence.
     fn draw_window(self, kind: &FaultKind, rng: &mut Rng) -> u64 {
         match self {
-            Times::AnyScale(ms) if kind.is_sequence() => around(ms.saturating_mul(SEQUENCE_FAILOVERS), rng),
+            Times::AnyScale(ms) if kind.is_sequence() => {
+                let usual_ms = ms.saturating_mul(SEQUENCE_FAILOVERS);
+                rng.random_range(usual_ms - usual_ms / 3..=usual_ms.saturating_add(usual_ms / 3))
+            }
             times => times.draw(rng),
         }
     }
@@ -233,38 +246,56 @@ fn is_in_rotation(kind: &FaultKind, config: &PlanConfig) -> bool {
 
 /// The windows of such kinds, each with the position of its kind. They follow each other; the next one is of the kind that has waited longest, of those
 /// that the budget allows. With times of their own, they would mostly meet each other, and many runs would have none of a kind, most of all of one that
-/// costs much.
+/// costs much. A window that has to wait stays as it was drawn. Else the budget would choose the shortest ones, which end before the cluster has reacted.
+/// When it has waited for a whole round, the budget is saved for it.
 fn rotation(
-    mut queue: Vec<(usize, &FaultKind)>,
+    kinds: Vec<(usize, &FaultKind)>,
     seed: Seed,
     config: &PlanConfig,
 ) -> Vec<(usize, Vec<Scheduled>)> {
     let rng = &mut seed.rng();
+    // Each with the number of its windows so far.
+    let mut queue: Vec<_> = kinds.into_iter().map(|(position, kind)| (position, kind, 0)).collect();
     queue.shuffle(rng);
-    let Some(times) = queue.first().map(|(_, kind)| config.times(kind)) else { return Vec::new() };
+    let Some(times) = queue.first().map(|(_, kind, _)| config.times(kind)) else { return Vec::new() };
     let (mut outages, mut windows, mut at_ms) = (Outages::new(config).shared(), Vec::new(), times.draw(rng));
     let rests = (config.kinds.len().min(SEQUENCES_FILLING_A_RUN) / queue.len()).max(1) as u64;
+    let mut times_passed = 0;
     for _ in 0..MAXIMUM_STEPS_PER_KIND {
         let Some((from_ms, until_ms)) = config.fault_period_at(at_ms) else { break };
         let begins_ms = at_ms.max(from_ms);
         at_ms = begins_ms.saturating_add(times.usual_ms());
-        for (place, &(position, kind)) in queue.iter().enumerate() {
-            let duration_ms = times.draw_window(kind, rng).min(longest_exclusive_ms(config));
-            let window = in_window(kind, rng, config, begins_ms, duration_ms);
+        for (place, &(position, kind, turn)) in queue.iter().enumerate() {
+            let window = window_of_turn(kind, seed.fork(&kind.stream()).fork_index(turn), config, begins_ms);
             let ends_ms = window.iter().map(ends_ms).fold(begins_ms, u64::max);
-            if ends_ms <= until_ms && outages.add_sequence(&window) {
+            let may_pass = place == 0 || times_passed < queue.len() || outages.costs_nothing(&window);
+            if ends_ms <= until_ms && may_pass && outages.add_sequence(&window) {
+                times_passed = if place == 0 { 0 } else { times_passed + 1 };
                 windows.push((position, window));
+                queue[place].2 += 1;
                 queue[place..].rotate_left(1);
-                at_ms = ends_ms.saturating_add(times.draw(rng).saturating_mul(rests));
+                // Most sequences need a leader to begin with, and elections often take twice the usual time.
+                let has_leader_ms = outages.until_ms().saturating_add(times.usual_ms());
+                at_ms = ends_ms.saturating_add(times.draw(rng).saturating_mul(rests)).max(has_leader_ms);
                 break;
             }
         }
     }
-    queue.retain(|(position, _)| windows.iter().all(|(of, _)| of != position));
-    windows.extend(
-        queue.into_iter().filter_map(|(position, kind)| Some((position, only_window(kind, rng, config)?))),
-    );
+    let left_out = queue.into_iter().filter(|(.., turns)| *turns == 0);
     windows
+        .extend(left_out.filter_map(|(position, kind, _)| Some((position, only_window(kind, rng, config)?))));
+    windows
+}
+
+/// The window that a kind in [`rotation`] has with this seed.
+fn window_of_turn(kind: &FaultKind, seed: Seed, config: &PlanConfig, at_ms: u64) -> Vec<Scheduled> {
+    let rng = &mut seed.rng();
+    let mut duration_ms = config.times(kind).draw_window(kind, rng).min(longest_exclusive_ms(config));
+    // A window that no fault period has room for would wait for ever.
+    if config.fault_period_ms > 0 {
+        duration_ms = duration_ms.min(config.fault_period_ms - config.fault_period_ms / 4);
+    }
+    in_window(kind, rng, config, at_ms, duration_ms)
 }
 
 /// The kinds that were asked for and of which the plan of `seed` has no fault, each with the reason, in words.
@@ -344,11 +375,8 @@ fn in_window(
 ) -> Vec<Scheduled> {
     let parts = kind.generate(rng, Window { node_count: config.node_count, duration_ms });
     let scheduled = parts.into_iter().map(|Part { offset_ms, duration_ms, fault }| Scheduled {
-        id: 0,
-        at_ms: at_ms.saturating_add(offset_ms),
-        duration_ms,
-        fault,
-        trigger: None,
+        sequence_at_ms: kind.is_sequence().then_some(at_ms),
+        ..Scheduled::at(at_ms.saturating_add(offset_ms), duration_ms, fault)
     });
     scheduled.collect()
 }
@@ -451,6 +479,34 @@ mod tests {
         let missing: Vec<_> = missing.filter(|(kind, _)| kind.is_sequence()).collect();
         // Of 400. Single faults can spend the budget that a sequence has counted on.
         assert!(missing.len() <= 4, "{missing:?}");
+    }
+
+    #[test]
+    fn a_tight_budget_makes_sequences_rare_and_not_short() {
+        let lengths_ms = |outage_percent| -> Vec<u64> {
+            let config = config("power-cut-staggered", 0, 600_000);
+            let faults = plan(Seed(1), &PlanConfig { failover_ms: 300, outage_percent, ..config }).faults;
+            let sequences = faults.chunk_by(|one, next| one.sequence_at_ms == next.sequence_at_ms);
+            sequences.map(|steps| steps.iter().map(ends_ms).fold(0, u64::max) - steps[0].at_ms).collect()
+        };
+        let (tight, loose) = (lengths_ms(5), lengths_ms(30));
+        assert!(tight.len() > 10 && 2 * tight.len() < loose.len(), "{} and {}", tight.len(), loose.len());
+        assert_eq!(tight, loose[..tight.len()]);
+    }
+
+    #[test]
+    fn neither_a_cheap_kind_nor_short_fault_periods_starve_a_sequence() {
+        let count = |config: &PlanConfig, family| {
+            let faults =
+                plan(Seed(1), config).faults.into_iter().filter(|fault| fault.fault.family() == family);
+            faults.map(|fault| fault.sequence_at_ms).collect::<BTreeSet<_>>().len()
+        };
+        let both = config("kill-election,pause-partitioned", 0, 600_000);
+        let both = PlanConfig { failover_ms: 300, outage_percent: 10, ..both };
+        let (costly, cheap) = (count(&both, Family::Kill), count(&both, Family::Pause));
+        assert!(costly > 10 && 4 * costly > cheap, "{costly} and {cheap}");
+        let short = PlanConfig { outage_percent: 30, fault_period_ms: 1_800, fault_free_ms: 900, ..both };
+        assert!(count(&short, Family::Pause) > 30, "{}", count(&short, Family::Pause));
     }
 
     #[test]

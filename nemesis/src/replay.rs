@@ -43,7 +43,7 @@ impl TimedFault {
     }
 }
 
-/// Without its number, which is its place in a list.
+/// Without its number, which is its place in a list. A list has no sequences: resolve their steps first.
 impl From<Scheduled> for TimedFault {
     fn from(planned: Scheduled) -> TimedFault {
         let (after, during) = match planned.trigger {
@@ -165,6 +165,7 @@ impl From<FaultList> for Schedule {
             // What ends comes before what begins: a fault of no length would be undone before it is applied.
             duration_ms: timed.duration_ms.max(1),
             fault: timed.fault,
+            sequence_at_ms: None,
         };
         let mut faults: Vec<Scheduled> = (1..).zip(timed).map(number).collect();
         faults.sort_by_key(|fault| fault.at_ms);

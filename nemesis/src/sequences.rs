@@ -2,8 +2,8 @@
 //!
 //! A kind has *windows*, in which the planner lets it work; between them it rests. In a window one of these kinds has several
 //! faults, each at an offset from its beginning and with a duration of its own. Whom they hit is often decided here, by the
-//! nodes' numbers ([`Target::Numbers`]), so that all faults of a window hit the same ones; a symbolic target is decided for each
-//! fault again, when it is applied.
+//! nodes' numbers ([`Target::Numbers`]), so that all faults of a window hit the same ones. The numbers count from the node that leads when the
+//! window begins. That one is also the [`Target::Leader`] of all its faults. Other targets are decided for each fault again, when it is applied.
 //!
 //! Pure: random stream and window in, faults out; empty if there is no such sequence in a cluster of this size.
 //!
@@ -136,7 +136,9 @@ pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<Part> {
 /// lead or follow, they are then the last to sync.
 pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
     let Window { node_count, duration_ms } = window;
-    let nodes = some_numbers(rng, node_count..=node_count, node_count);
+    let mut nodes = leader_first(rng, node_count);
+    // The leader stays to the end: an election would leave too little time for writes.
+    nodes.swap(0, if rng.random() { node_count / 2 } else { node_count - 1 });
     let (majority, last) = nodes.split_at(node_count / 2 + 1);
     let (first, next) = majority.split_at((node_count - 1) / 2);
     let (all_down_ms, back_ms) = (duration_ms * 3 / 8, duration_ms.div_ceil(2));
@@ -202,39 +204,30 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
     if window.node_count < 3 {
         return Vec::new();
     }
-    let nodes = some_numbers(rng, window.node_count..=window.node_count, window.node_count);
+    let nodes = leader_first(rng, window.node_count);
     let most = largest_minority(window.node_count);
     let numbers = |range: std::ops::Range<usize>| Target::Numbers(nodes[range].to_vec());
-    let (mut parts, mut from_ms) = (Vec::new(), 0);
     // Most ways to two majorities need two nodes that are removed.
     let ways = if most > 1 { 5 } else { 2 };
     let (shape, target, change) = match rng.random_range(0..ways) {
-        0 => (PartitionShape::InboundData(Target::Leader), Target::One, Transfer),
+        0 => (PartitionShape::InboundData(Target::Leader), numbers(1..2), Transfer),
         1 | 2 if most > 1 => return restart_among_removed(&nodes, window),
-        1 => (PartitionShape::Apart(numbers(0..1)), numbers(0..1), Remove),
-        // A leader in a minority is asked to remove as many of the others: its side would then be a majority. If the first
-        // node leads already, the transfer makes another one lead, and this is a plain removal.
-        _ => {
-            from_ms = window.duration_ms / 8;
-            parts.push(part(
-                0,
-                from_ms.max(1),
-                Fault::Membership { target: numbers(0..1), change: Transfer },
-            ));
-            (PartitionShape::Apart(numbers(0..most)), numbers(most..2 * most), Remove)
-        }
+        1 => (PartitionShape::Apart(numbers(1..2)), numbers(1..2), Remove),
+        // A leader in a minority is asked to remove as many of the others: its side would then be a majority.
+        _ => (PartitionShape::Apart(numbers(0..most)), numbers(most..2 * most), Remove),
     };
-    parts.push(part(from_ms, window.duration_ms - window.duration_ms / 4, Fault::partition(shape)));
-    parts.push(part(from_ms, window.duration_ms - from_ms, Fault::Membership { target, change }));
-    parts
+    vec![
+        part(0, window.duration_ms - window.duration_ms / 4, Fault::partition(shape)),
+        part(0, window.duration_ms, Fault::Membership { target, change }),
+    ]
 }
 
 /// A minority is removed while it is cut off. Then just enough members for a majority of the old configuration join it, and are started again:
-/// they know the removal from their logs alone, and must go by it (Ongaro 2014, section 4.1).
+/// they know the removal from their logs alone, and must go by it (Ongaro 2014, section 4.1). The first of `nodes` stays on the other side.
 fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<Part> {
     let (duration_ms, most) = (window.duration_ms, largest_minority(window.node_count));
     let numbers = |nodes: &[usize]| Target::Numbers(nodes.to_vec());
-    let (majority, others) = nodes.split_at(nodes.len() / 2 + 1);
+    let (others, majority) = nodes.split_at((nodes.len() - 1) / 2);
     let (removed, restarted) = majority.split_at(most);
     let (join_ms, brief_ms) = (duration_ms / 3, duration_ms.div_ceil(10));
     let apart = |nodes: &[usize]| Fault::partition(PartitionShape::Apart(numbers(nodes)));
@@ -256,7 +249,8 @@ pub(crate) fn partitioned_slow_clock(_: &mut Rng, window: Window) -> Vec<Part> {
     if window.node_count < 2 {
         return Vec::new();
     }
-    let slow = Fault::Clock { target: Target::Leader, change: ClockChange::DriftPercent(-95) };
+    // At a twentieth of its speed, even the next heartbeat often came before the successor.
+    let slow = Fault::Clock { target: Target::Leader, change: ClockChange::DriftPercent(-99) };
     // Long enough for an election and some operations.
     let duration_ms = window.duration_ms - window.duration_ms / 3;
     vec![part(0, duration_ms, slow), part(0, duration_ms, Fault::partition(PartitionShape::Leader))]
@@ -292,6 +286,13 @@ fn beats(window: Window, beat_ms: u64) -> impl Iterator<Item = (u64, u64)> {
 
 fn part(offset_ms: u64, duration_ms: u64, fault: Fault) -> Part {
     Part { offset_ms, duration_ms, fault }
+}
+
+/// The numbers of all nodes: that of the leader, then the others in random order.
+fn leader_first(rng: &mut Rng, node_count: usize) -> Vec<usize> {
+    let mut numbers: Vec<usize> = (1..=node_count).collect();
+    numbers[1..].shuffle(rng);
+    numbers
 }
 
 /// The numbers of some random nodes, from 1, in random order.
@@ -381,6 +382,7 @@ mod tests {
             let minority = (node_count - 1) / 2;
             prop_assert_eq!([first.len(), all.len(), last.len()], [minority, node_count, minority]);
             prop_assert!(first.iter().all(|node| !last.contains(node)), "{parts:?}");
+            prop_assert!(!first.contains(&1), "the leader stays to the end: {parts:?}");
             let between: Vec<usize> = all.into_iter().filter(|node| !first.contains(node) && !last.contains(node)).collect();
             let slow = parts[0].fault.target();
             prop_assert!(slow == Some(&Target::Numbers(between)), "{parts:?}");
@@ -424,9 +426,20 @@ mod tests {
             let majority = [numbers(removal), numbers(restart)].concat();
             prop_assert_eq!(numbers(cut_off), numbers(removal));
             prop_assert_eq!(majority.len(), node_count / 2 + 1);
-            prop_assert_eq!([majority, numbers(joined)].concat(), nodes);
+            prop_assert_eq!([numbers(joined), majority].concat(), nodes);
             prop_assert!(cut_off.duration_ms > joined.offset_ms, "{parts:?}");
             prop_assert!(joined.offset_ms + joined.duration_ms < removal.duration_ms, "undoing it needs the others");
+        }
+
+        #[test]
+        fn a_leader_is_never_removed_and_hands_over_to_another_node(seed in any::<u64>(), node_count in 3..10_usize) {
+            let parts = partitioned_change(&mut Seed(seed).rng(), Window { node_count, duration_ms: 6_000 });
+            let [cut, change, ..] = &parts[..] else { panic!("{parts:?}") };
+            let Fault::Membership { target: Target::Numbers(changed), .. } = &change.fault else { panic!("{parts:?}") };
+            prop_assert!(!changed.contains(&1), "{parts:?}");
+            if let Some(Target::Numbers(apart)) = cut.fault.target() {
+                prop_assert!(apart == changed || apart.contains(&1), "the removed nodes or the leader: {parts:?}");
+            }
         }
 
         #[test]

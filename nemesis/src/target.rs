@@ -31,7 +31,7 @@ pub enum Target {
     NotLeader,
     Primaries,
     Named(Vec<String>),
-    /// Those with these numbers, counted from 1, in the order in which people list them.
+    /// Those with these numbers, counted from 1, in the order in which people list them; in a sequence, from its leader on.
     Numbers(Vec<usize>),
     /// So many random ones of some.
     Of(Quantity, Box<Target>),

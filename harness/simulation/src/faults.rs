@@ -11,9 +11,9 @@ use labrys_harness::system::ClusterSignals;
 use labrys_history::{Draft, EventKind, Process as Actor, Value};
 use labrys_nemesis::{
     CLIENTS, ClockChange, Cut, DiskFault, Effect, Evidence, Fault, FaultReport, InjectedFault, Link,
-    MembershipChange, Nodes, Observation, PowerLoss, ProcessIdentity, Schedule, Scheduled, View, resolve,
+    MembershipChange, Nodes, Observation, PowerLoss, ProcessIdentity, Resolver, Schedule, Scheduled, View,
 };
-use labrys_seed::{Rng, Seed};
+use labrys_seed::Seed;
 use labrys_store::disk::{Corrupted, FailureKind};
 use labrys_workloads::Op;
 use labrys_workloads::generator::Thread;
@@ -27,7 +27,7 @@ pub(crate) struct Nemesis {
     planned: BTreeMap<u64, Scheduled>,
     /// What the cluster is doing, if there is a fault that waits for something.
     signals: Option<Arc<Mutex<ClusterSignals>>>,
-    rng: Rng,
+    resolver: Resolver,
     active: BTreeMap<u64, InjectedFault>,
     /// What is over, in the order in which it ended.
     finished: Vec<InjectedFault>,
@@ -48,7 +48,7 @@ impl Nemesis {
         Nemesis {
             planned: schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect(),
             signals: schedule.faults.iter().any(|fault| fault.trigger.is_some()).then(Arc::default),
-            rng: seed.fork("fault-targets").rng(),
+            resolver: Resolver::new(seed),
             active: BTreeMap::new(),
             finished: Vec::new(),
             corrupted: BTreeMap::new(),
@@ -102,12 +102,6 @@ impl Nemesis {
             }
             _ => false,
         })
-    }
-
-    fn corrupted(&self) -> Vec<String> {
-        let faults = self.active.values().chain(&self.finished);
-        let nodes: BTreeSet<&str> = faults.flat_map(|fault| fault.resolved.corrupted_nodes()).collect();
-        nodes.into_iter().map(str::to_owned).collect()
     }
 
     fn power_loss(&self, id: u64) -> PowerLoss {
@@ -184,8 +178,8 @@ impl World {
         let Some(planned) = self.nemesis.planned.get(&id).cloned() else { return };
         let nodes = self.nodes.iter().map(|node| node.name.clone()).collect();
         let leaders = self.leading().into_iter().map(|(_, node)| self.nodes[node].name.clone()).collect();
-        let view = View { nodes, leaders, corrupted: self.nemesis.corrupted(), ..View::default() };
-        let resolved = resolve(&planned.fault, &view, &mut self.nemesis.rng);
+        let view = View { nodes, leaders, ..View::default() };
+        let resolved = self.nemesis.resolver.resolve(&planned, view);
         let injected = InjectedFault {
             id,
             planned: Some(planned),

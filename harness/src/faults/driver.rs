@@ -10,10 +10,10 @@ use anyhow::{Result, anyhow, bail};
 use async_trait::async_trait;
 use labrys_history::{Clock, Draft, EventKind, Process, Value};
 use labrys_nemesis::{
-    ClientError, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes, Request, RunTag,
-    Schedule, ScheduleWriter, Scheduled, View, resolve,
+    ClientError, Failure, Family, Fault, FaultReport, FileError, InjectedFault, Nodes, Request, Resolver,
+    RunTag, Schedule, ScheduleWriter, Scheduled, View,
 };
-use labrys_seed::{Rng, Seed};
+use labrys_seed::Seed;
 use labrys_workloads::Op;
 use serde::{Deserialize, Serialize};
 
@@ -42,10 +42,8 @@ struct State {
     /// `None` once it has been finished.
     nemesis: Option<Box<dyn FaultLink>>,
     writer: ScheduleWriter,
-    rng: Rng,
+    resolver: Resolver,
     injected: BTreeMap<u64, InjectedFault>,
-    /// The nodes whose disks were corrupted, also if that was undone.
-    corrupted: BTreeSet<String>,
     /// The faults that change the members.
     of_members: BTreeSet<u64>,
     /// How many faults were applied that are not part of the schedule.
@@ -121,9 +119,8 @@ impl FaultDriver {
         let state = State {
             nemesis: Some(nemesis),
             writer: ScheduleWriter::open(schedule_file)?,
-            rng: seed.fork("fault-targets").rng(),
+            resolver: Resolver::new(seed),
             injected: BTreeMap::new(),
-            corrupted: BTreeSet::new(),
             of_members: BTreeSet::new(),
             unscheduled: 0,
             failure: None,
@@ -155,11 +152,8 @@ impl FaultDriver {
         let resolved = match state.injected.get(&planned.id) {
             Some(injected) => injected.resolved.clone(),
             None => {
-                let (leaders, corrupted) = ((self.leaders)(), state.corrupted.iter().cloned().collect());
-                let view = View { leaders, corrupted, ..View::clone(&self.view) };
-                let resolved = resolve(&planned.fault, &view, &mut state.rng);
-                state.corrupted.extend(resolved.corrupted_nodes().into_iter().map(str::to_owned));
-                resolved
+                let view = View { leaders: (self.leaders)(), ..View::clone(&self.view) };
+                state.resolver.resolve(planned, view)
             }
         };
         let outcome = match action {
@@ -244,7 +238,7 @@ impl FaultDriver {
     /// Applies a fault that is not part of the schedule, until [`FaultDriver::heal`]. Only the journal has it, so that replays do not repeat it.
     pub fn apply_unscheduled(&self, fault: &Fault) -> Result<FaultReport> {
         let mut state = lock(&self.state);
-        let resolved = resolve(fault, &self.view, &mut state.rng);
+        let resolved = state.resolver.resolve(&Scheduled::at(0, 0, fault.clone()), View::clone(&self.view));
         state.unscheduled += 1;
         let fault_id = self.planned.keys().last().map_or(0, |id| *id).saturating_add(state.unscheduled);
         let answer = state.apply(fault_id, &resolved);
@@ -391,7 +385,7 @@ mod tests {
             command.args(["-c", &script]);
             let process = NemesisProcess::spawn(command, answers_within).expect("a shell");
             let directory = tempfile::tempdir().expect("a directory");
-            let fault = Scheduled { id: 0, at_ms: 1, duration_ms: 1, fault, trigger: None };
+            let fault = Scheduled::at(1, 1, fault);
             let clock = Arc::new(MonotonicClock::start());
             let driver = FaultDriver::new(
                 Box::new(process),

@@ -77,10 +77,8 @@ impl Waiting {
     fn new(stage: &Stage) -> Result<Waiting> {
         let fault = Scheduled {
             id: 1,
-            at_ms: 0,
-            duration_ms: 1_000,
-            fault: Fault::Pause { target: Target::One },
             trigger: Some(Trigger::After(Happening::NewLeader)),
+            ..Scheduled::at(0, 1_000, Fault::Pause { target: Target::One })
         };
         let known = Arc::new(Mutex::new(stage.known()?));
         let shared = Arc::clone(&known);

@@ -5,14 +5,15 @@
 //! What cannot be had in a small cluster is replaced by what comes nearest, so that a resolved fault does something
 //! wherever it can: see [`resolve`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_seed::Rng;
+use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use crate::commands::{Failpoint, NodeCommandName};
 use crate::faults::{CLIENTS, Cut, Fault, Link, Nodes, PartitionShape, PlannedCut};
+use crate::planner::Scheduled;
 use crate::target::{Operator, Quantity, Target};
 
 /// What is known of the cluster at the moment of a fault.
@@ -20,14 +21,47 @@ use crate::target::{Operator, Quantity, Target};
 pub struct View {
     /// The nodes, in the order in which people list them.
     pub nodes: Vec<String>,
-    /// Those that believe to lead, none or several while the cluster is in disorder. Names that are not nodes are ignored.
+    /// Those that believe to lead, the newest term first; none or several while the cluster is in disorder. Names that are not nodes are ignored.
     pub leaders: Vec<String>,
+    /// For a step of a sequence: the position of the node that led when the sequence began.
+    pub leader_of_sequence: Option<usize>,
     /// The names of the user's own commands.
     pub commands: Vec<String>,
     /// What can be had to happen at named places in the nodes' processes.
     pub failpoints: Vec<Failpoint>,
     /// Those whose disks have rotted in this run, or who have begun on other data, by faults before this one.
     pub corrupted: Vec<String>,
+}
+
+/// Resolves the faults of a run, in the order in which they begin, and remembers what later ones depend on.
+#[derive(Debug)]
+pub struct Resolver {
+    rng: Rng,
+    /// The nodes whose disks were corrupted, also if that was undone.
+    corrupted: BTreeSet<String>,
+    /// By the times at which sequences begin: the positions of their leaders.
+    leaders: BTreeMap<u64, usize>,
+}
+
+impl Resolver {
+    /// For the run with this seed.
+    pub fn new(seed: Seed) -> Resolver {
+        let rng = seed.fork("fault-targets").rng();
+        Resolver { rng, corrupted: BTreeSet::new(), leaders: BTreeMap::new() }
+    }
+
+    /// As [`resolve`]. Of `view`, what the earlier faults decide is ignored.
+    pub fn resolve(&mut self, planned: &Scheduled, view: View) -> Fault<Nodes> {
+        let Scheduled { fault, sequence_at_ms, .. } = planned;
+        let newest = view.leaders.iter().find_map(|name| view.nodes.iter().position(|node| node == name));
+        let leader = || newest.unwrap_or_else(|| self.rng.random_range(0..view.nodes.len().max(1)));
+        let leader_of_sequence =
+            sequence_at_ms.map(|at_ms| *self.leaders.entry(at_ms).or_insert_with(leader));
+        let view = View { leader_of_sequence, corrupted: self.corrupted.iter().cloned().collect(), ..view };
+        let resolved = resolve(fault, &view, &mut self.rng);
+        self.corrupted.extend(resolved.corrupted_nodes().into_iter().map(str::to_owned));
+        resolved
+    }
 }
 
 /// Decides whom a fault hits.
@@ -43,6 +77,7 @@ pub struct View {
 ///   minority) is drawn for each part of a target by itself: `leader + one` may be the leader alone, `leader + one of followers`
 ///   is two nodes. A combination may be nobody: `leader & followers`.
 /// - [`Target::Named`] keeps the names that are nodes, [`Target::Numbers`] the numbers that nodes have.
+/// - In a sequence, [`Target::Leader`] is [the same for all steps](View::leader_of_sequence), and numbers count from it: it is `#1`.
 /// - Nobody apart from everybody, or everybody from nobody, cuts nothing.
 /// - A bridge and a ring of majorities cut nothing below three nodes: halves take their place.
 /// - A ring of three nodes is a bridge: each node sees a majority and no two the same one. From four nodes on each node
@@ -313,7 +348,8 @@ fn targets(target: &Target, view: &View, rng: &mut Rng) -> Positions {
         return Positions::new();
     }
     let leaders = (0..count).filter(|position| view.leaders.contains(&view.nodes[*position])).collect();
-    Choice { nodes: &view.nodes, leaders, leader: None, rng }.of(target)
+    let leader = view.leader_of_sequence;
+    Choice { nodes: &view.nodes, leaders, leader, first: leader.unwrap_or(0), rng }.of(target)
 }
 
 /// The choice of the nodes of one target.
@@ -323,6 +359,8 @@ struct Choice<'a> {
     leaders: Vec<usize>,
     /// The one that was chosen, for the whole target.
     leader: Option<usize>,
+    /// The one that has the number 1.
+    first: usize,
     rng: &'a mut Rng,
 }
 
@@ -348,7 +386,8 @@ impl Choice<'_> {
                 (0..count).filter(|position| named.contains(&self.nodes[*position])).collect()
             }
             Target::Numbers(numbers) => {
-                (0..count).filter(|position| numbers.contains(&(position + 1))).collect()
+                let known = numbers.iter().filter(|number| (1..=count).contains(number));
+                known.map(|number| (self.first + number - 1) % count).collect()
             }
             Target::Of(quantity, of) => {
                 let of = self.of(of);

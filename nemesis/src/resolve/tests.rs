@@ -316,3 +316,22 @@ fn descriptions_say_who_is_cut_from_whom() {
     assert_eq!(describe(PartitionShape::ClientReplies(leader())), "partition n2 -x-> clients");
     assert_eq!(describe(PartitionShape::ClientLinks(leader())), "partition clients | n2");
 }
+
+#[test]
+fn the_steps_of_a_sequence_count_from_the_node_that_led_when_it_began() {
+    let mut resolver = Resolver::new(Seed(1));
+    let mut paused = |target: &str, sequence_at_ms, leaders: &[&str]| {
+        let fault = Fault::Pause { target: target.parse().unwrap() };
+        resolver
+            .resolve(&Scheduled { sequence_at_ms, ..Scheduled::at(50, 1, fault) }, view(5, leaders))
+            .nodes()
+            .join(" ")
+    };
+    assert_eq!(paused("leader", Some(10), &["n4", "n2"]), "n4", "the newest term");
+    assert_eq!(paused("leader", Some(20), &["n2"]), "n2", "another sequence");
+    assert_eq!(paused("leader", Some(10), &["n1"]), "n4");
+    assert_eq!(paused("#1 + #3", Some(10), &[]), "n1 n4");
+    assert_eq!(paused("#1 + #3", None, &["n4"]), "n1 n3", "a single fault");
+    let without_leader: BTreeSet<String> = (0..20).map(|_| paused("leader", Some(30), &[])).collect();
+    assert_eq!(without_leader.len(), 1, "{without_leader:?}");
+}

@@ -106,7 +106,7 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
     ),
     (Family::PowerCut, 75, &[(1, "power-cut-staggered")]),
     (Family::PowerCut, 60, &[(1, "power-cut-syncing")]),
-    (Family::PowerCut, 70, &[(1, "power-cut-loop")]),
+    (Family::PowerCut, 90, &[(1, "power-cut-loop")]),
     (
         Family::PowerCut,
         40,

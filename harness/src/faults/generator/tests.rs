@@ -11,7 +11,7 @@ use super::*;
 use crate::config::TestOptions;
 
 fn kill(id: u64, at_ms: u64, duration_ms: u64, trigger: Option<Trigger>) -> Scheduled {
-    Scheduled { id, at_ms, duration_ms, fault: Fault::Kill { target: Target::One }, trigger }
+    Scheduled { id, trigger, ..Scheduled::at(at_ms, duration_ms, Fault::Kill { target: Target::One }) }
 }
 
 #[test]

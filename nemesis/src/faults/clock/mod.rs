@@ -111,7 +111,7 @@ pub(super) const KINDS: &[Row] = &[
     ),
     Row::sequence(
         "clock-partitioned",
-        "the leader is cut off while its clock is twenty times too slow, which breaks leases",
+        "the leader is cut off while its clock has almost stopped, which breaks leases",
         partitioned_slow_clock,
     ),
 ];
