@@ -291,9 +291,10 @@ fn rotation(
 fn window_of_turn(kind: &FaultKind, seed: Seed, config: &PlanConfig, at_ms: u64) -> Vec<Scheduled> {
     let rng = &mut seed.rng();
     let mut duration_ms = config.times(kind).draw_window(kind, rng).min(longest_exclusive_ms(config));
-    // A window that no fault period has room for would wait for ever.
+    // A window that no fault period has room for would wait for ever. But one of less than half the usual length would only seem to test something.
     if config.fault_period_ms > 0 {
-        duration_ms = duration_ms.min(config.fault_period_ms - config.fault_period_ms / 4);
+        let shortest_ms = config.times(kind).usual_ms().saturating_mul(SEQUENCE_FAILOVERS / 2);
+        duration_ms = duration_ms.min(shortest_ms.max(config.fault_period_ms - config.fault_period_ms / 4));
     }
     in_window(kind, rng, config, at_ms, duration_ms)
 }
@@ -507,6 +508,8 @@ mod tests {
         assert!(costly > 10 && 4 * costly > cheap, "{costly} and {cheap}");
         let short = PlanConfig { outage_percent: 30, fault_period_ms: 1_800, fault_free_ms: 900, ..both };
         assert!(count(&short, Family::Pause) > 30, "{}", count(&short, Family::Pause));
+        let tiny = PlanConfig { fault_period_ms: 1, ..short };
+        assert_eq!(plan(Seed(1), &tiny).faults, [], "no room is no reason for faults of a millisecond");
     }
 
     #[test]
