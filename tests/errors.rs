@@ -15,6 +15,7 @@ fn values_that_make_no_sense_are_wrong_usage_and_the_error_says_what_would_be_ri
     for (option, words) in [
         ("--nodez 3", ["--nodez", "--nodes"]),
         ("--nodes 0", ["--nodes", "between 1 and 99"]),
+        ("--test-count 0", ["--test-count", "at least 1"]),
         ("--concurrency many", ["--concurrency", "2n"]),
         ("--time-limit soon", ["--time-limit", "soon"]),
         ("--nemesis earthquake", ["earthquake", "partition"]),
@@ -31,6 +32,7 @@ fn values_that_make_no_sense_are_wrong_usage_and_the_error_says_what_would_be_ri
         .expect_one_clear_error(USAGE, &["campaign.toml", "line 2", "nemisis", "nemesis"]);
     run(directory.path(), "report .").expect_one_clear_error(USAGE, &["test.toml"]);
     run(directory.path(), "heal nowhere").expect_one_clear_error(USAGE, &["nowhere"]);
+    run(directory.path(), "shrink nowhere").expect_one_clear_error(USAGE, &["nowhere", "directory of a run"]);
 }
 
 /// A program that prints an error and fails.
