@@ -7,6 +7,7 @@ use std::path::Path;
 
 use labrys_checker::invariants::KindCoverage;
 use labrys_checker::statistics::Statistics;
+use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{CheckVerdict, Evidence, IsolationAnomaly, NonLinearizable, Validity};
 
 use crate::Inputs;
@@ -343,25 +344,25 @@ fn others(out: &mut String, facts: &Facts<'_>) {
 }
 
 /// The anomalies of transactions, the worst first: who did what, and why that is a contradiction.
-/// Those of a valid check are only named: the level that was asked for allows them.
+/// Those that the level of the check allows are only named.
 fn anomalies(out: &mut String, facts: &Facts<'_>, paint: Paint) {
-    let of_checks = |are_valid: bool| -> Vec<&IsolationAnomaly> {
-        let checks = facts.inputs.verdict.checks.iter();
-        let checks = checks.filter(|check| (check.validity == Validity::Valid) == are_valid);
-        checks
-            .flat_map(|check| &check.evidence)
-            .filter_map(
-                |evidence| if let Evidence::Anomaly(anomaly) = evidence { Some(anomaly) } else { None },
-            )
-            .collect()
-    };
-    let allowed: BTreeSet<&str> = of_checks(true).into_iter().map(|anomaly| anomaly.name.as_str()).collect();
+    let (mut anomalies, mut allowed) = (Vec::new(), BTreeSet::new());
+    for check in &facts.inputs.verdict.checks {
+        let level = check.statistics.get("level").and_then(|name| Level::named(name.as_str()?));
+        for evidence in &check.evidence {
+            let Evidence::Anomaly(anomaly) = evidence else { continue };
+            if check.validity != Validity::Valid && level.is_none_or(|level| level.is_violated_by(evidence)) {
+                anomalies.push(anomaly);
+            } else {
+                allowed.insert(anomaly.name.as_str());
+            }
+        }
+    }
     if !allowed.is_empty() {
         let names = tame(&Vec::from_iter(allowed).join(", "));
         let _ =
             writeln!(out, "\n  Anomalies that this isolation level allows: {names}. The report shows them.");
     }
-    let anomalies = of_checks(false);
     for anomaly in anomalies.iter().take(ANOMALIES_EXPLAINED) {
         let _ = writeln!(out, "\n{}", paint.bold(&anomaly_title(anomaly)));
         anomaly_lines(out, anomaly);

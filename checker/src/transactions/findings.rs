@@ -129,10 +129,13 @@ impl Findings {
         }
     }
 
-    /// Which levels the anomalies violate and which they leave open, and the worst case of those that violate `level`.
+    /// Of the anomalies that violate `level`: the weakest levels that they violate, those that they leave open, and the worst case.
     fn reason(&self, level: Level, violated: Levels) -> String {
-        let names: Vec<String> = self.cases.iter().map(|(anomaly, _)| anomaly.to_string()).collect();
-        let weakest = violated.weakest().names().join(" and ");
+        let anomalies = self.cases.iter().map(|(anomaly, _)| *anomaly);
+        let anomalies = anomalies.filter(|anomaly| anomaly.violated().contains(level));
+        let names: Vec<String> = anomalies.clone().map(|anomaly| anomaly.to_string()).collect();
+        let of_these = anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
+        let weakest = of_these.weakest().names().join(" and ");
         let mut left = level.included().without(violated).without(self.undecided).strongest().names();
         // The lattice is Elle's, which lacks this; the decider has the source.
         if violated.contains(Level::of_table("consistent-view")) {
