@@ -21,13 +21,14 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let retried_writes =
         facts.inputs.history.named(Process::OBSERVER).find(|event| &*event.f == "retried-writes");
     let retried_writes = retried_writes.and_then(|event| u64::try_from(event.value.as_int()?).ok());
-    let loses_replies = "add partition-client-replies:leader to --nemesis";
+    // With an interval. The run may have had such faults, but too short ones.
+    let loses_replies = "try --nemesis partition-client-replies:leader=10s";
     let parts = [
         (
             shows_leader,
             changes_ns.len() as u64,
             "changes of the leader",
-            "if the system has failover, add kill:leader to --nemesis",
+            "if the system has failover, try --nemesis kill:leader=10s",
         ),
         (
             !changes_ns.is_empty() && has_reads,

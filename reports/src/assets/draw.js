@@ -297,7 +297,6 @@
 
     leaders(view, y) {
       const { context, colours, data } = this;
-      let lastRight = -Infinity;
       data.leaders.forEach(([time, node, term], number) => {
         const next = number + 1 < data.leaders.length ? data.leaders[number + 1][0] : data.duration;
         if (next < view.from || time > view.to) return;
@@ -305,11 +304,11 @@
         const left = Math.max(x, GUTTER);
         context.fillStyle = colours.ink;
         context.fillRect(Math.round(x), y + 2, 2, HEADER_ROW - 4);
-        const words = term === null ? node : `${node} · term ${term}`;
-        if (left + 6 > lastRight) {
-          this.text(words, left + 6, y + HEADER_ROW / 2, colours.ink);
-          lastRight = left + 12 + this.textWidth(words);
-        }
+        // Only what fits before the mark of the next leader; the tooltip has it all.
+        const room = number + 1 < data.leaders.length ? this.x(view, next) - left - 8 : Infinity;
+        const labels = term === null ? [node] : [`${node} · term ${term}`, node];
+        const words = labels.find((label) => this.textWidth(label) <= room);
+        if (words) this.text(words, left + 6, y + HEADER_ROW / 2, colours.ink);
       });
     }
 

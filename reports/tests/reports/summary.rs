@@ -85,7 +85,8 @@ fn retries_are_counted_or_not_exercised_only_if_the_clients_report_them() {
     };
     assert!(with_retries(7).contains("retries of writes in doubt: 7\n"));
     assert!(
-        with_retries(0).contains("not exercised: retries of writes in doubt (add partition-client-replies")
+        with_retries(0)
+            .contains("not exercised: retries of writes in doubt (try --nemesis partition-client-replies")
     );
     assert!(!text(&valid_run().inputs(), None, Colour::Never).contains("retries"));
 }
@@ -118,7 +119,9 @@ fn a_leader_that_stays_is_not_exercised_also_if_the_system_shows_no_terms() {
     };
     let (one, three) = (with_primaries(1), with_primaries(3));
     assert!(
-        one.contains("not exercised: changes of the leader (if the system has failover, add kill:leader"),
+        one.contains(
+            "not exercised: changes of the leader (if the system has failover, try --nemesis kill:leader"
+        ),
         "{one}"
     );
     assert!(!one.contains("--rate"), "no rate helps without a change: {one}");
