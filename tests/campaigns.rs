@@ -147,6 +147,19 @@ fn a_run_that_fails_fast_stops_at_the_violation_that_it_names_and_records_that()
     let shrunk = common::run(directory.path(), shrink).expect_code(0).expect_words(&[" of 3 fails"]).json();
     let stopped_s = stopped[0]["time_ns"].as_f64().unwrap() / 1e9;
     assert!(shrunk["before"]["simulated_s"].as_f64().unwrap() < stopped_s + 10.0, "{shrunk:#}");
+    let last = common::run(directory.path(), "test labrys-runs/latest/shrunk.toml").expect_code(INVALID);
+    assert!(!last.printed().contains("\nnext "), "it is shrunk already: {}", last.printed());
+}
+
+#[test]
+fn a_repeated_run_ends_with_the_share_that_fails_and_does_not_suggest_to_repeat_it() {
+    let _machine = whole_machine();
+    let directory = tempfile::tempdir().unwrap();
+    let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none --seed 5 --repeat 2";
+    let finished = run(directory.path(), &format!("test --swarm false {options}")).expect_code(INVALID);
+    let printed = finished.expect_words(&["2 of 2 runs with seed 5 were invalid"]).printed();
+    assert_eq!(printed.matches("INVALID  labrys").count(), 2, "{printed}");
+    assert!(!printed.contains("\nnext "), "{printed}");
 }
 
 #[test]

@@ -33,6 +33,8 @@ fn values_that_make_no_sense_are_wrong_usage_and_the_error_says_what_would_be_ri
     run(directory.path(), "report .").expect_one_clear_error(USAGE, &["test.toml"]);
     run(directory.path(), "heal nowhere").expect_one_clear_error(USAGE, &["nowhere"]);
     run(directory.path(), "shrink nowhere").expect_one_clear_error(USAGE, &["nowhere", "directory of a run"]);
+    fs::write(directory.path().join("test.toml"), "system = \"redis\"\nseed = 1\n").unwrap();
+    run(directory.path(), "shrink .").expect_one_clear_error(USAGE, &["`redis`", "test.toml --repeat 5"]);
 }
 
 /// A program that prints an error and fails.

@@ -10,10 +10,11 @@ use labrys_history::{Process, ReadOptions, read_history};
 use labrys_nemesis::FaultList;
 use labrys_simulation::failure::Failure as Violation;
 use labrys_simulation::shrink::{Limits, Shrunk, Size, reproductions, shrink};
+use labrys_systems::reference_store;
 use serde_json::{Value, json};
 
 use super::at_least_one;
-use super::sim::{described, failure};
+use super::sim::{described, failure, progress_bar};
 use super::test::run_of;
 use crate::diagram;
 use crate::exit::{Failure, Outcome};
@@ -106,12 +107,14 @@ pub fn run(arguments: &Arguments) -> Outcome {
         return Ok(DOES_NOT_FAIL);
     };
     let wall_s = started.elapsed().as_secs_f64();
-    let mut failed = 0;
+    let (mut failed, bar) = (0, progress_bar(arguments.reproduction_seeds, "other seeds"));
     for (_, run) in
         (0..arguments.reproduction_seeds).zip(reproductions(&shrunk.config, Some(&shrunk.failure.of)))
     {
         failed += u64::from(run.map_err(failure)?.is_some());
+        bar.inc(1);
     }
+    bar.finish_and_clear();
     written(arguments, &shrunk, failed, wall_s)
 }
 
@@ -164,6 +167,13 @@ fn given(arguments: &Arguments) -> anyhow::Result<(TestConfig, bool)> {
         let path = if is_run { from.join("test.toml") } else { from.clone() };
         let mut options = TestOptions::read(&path)?;
         was_real = is_run && options.testbed.as_deref() != Some(SIMULATOR);
+        if let Some(system) = options.system.as_ref().filter(|system| *system != reference_store::NAME) {
+            bail!(
+                "{}: a run of `{system}` cannot be shrunk, because the simulator runs only `{}`. To see how often it fails: labrys test {0} --repeat 5",
+                path.display(),
+                reference_store::NAME
+            );
+        }
         if was_real {
             // A run without faults has no such file.
             let schedule = from.join("schedule.jsonl");

@@ -22,7 +22,7 @@ use super::at_least_one;
 use super::child_run::RunResult;
 use super::in_parallel::jobs;
 use super::many_seeds::{Brief, HowToSimulate, simulate_seeds, simulate_within};
-use super::test::{begin, fresh_seed, print_drawn, print_result, run_of};
+use super::test::{begin, fresh_seed, print_drawn, print_next_step, print_result, run_of};
 use crate::diagram;
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
@@ -133,6 +133,7 @@ fn run_with_report(
         if simulated.ended == Ended::Whole { "" } else { "; ended early" },
     );
     let exit_code = print_result(config, &directory, &simulated.verdict, json, pipeline)?;
+    print_next_step(config, &directory, &simulated.verdict);
     Ok((exit_code, directory))
 }
 

@@ -117,23 +117,22 @@ pub fn run(arguments: Arguments) -> Outcome {
 }
 
 fn run_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
-    let json = arguments.json;
     let options = given(arguments).map_err(Failure::usage)?;
     let first = options.seed.unwrap_or_else(|| first_of(arguments.test_count, fresh_seed()));
     let (config, system) = run_of(&options, first).map_err(Failure::usage)?;
     check_number_of_runs(arguments, &config)?;
     if config.is_simulated() {
         print_drawn(&options, &config, &system);
-        return super::sim::run_one(&config, json, pipeline);
+        return super::sim::run_one(&config, arguments.json, pipeline);
     }
     if config.has_machines() {
         print_drawn(&options, &config, &system);
         // The machines are not in here, and what ends with the isolation is on them.
-        return run_and_report(&config, &system, None, json, pipeline);
+        return run_and_report(&config, &system, None, arguments, pipeline);
     }
-    if let Some(count) = arguments.repeat {
+    if let Some(count) = arguments.repeat.filter(|_| arguments.resolved.is_none()) {
         print_drawn(&options, &config, &system);
-        return repeated(&config, &system, count, json, pipeline);
+        return repeated(&config, &system, count, arguments, pipeline);
     }
     let mut valid = Vec::new();
     for number in 0..arguments.test_count {
@@ -142,7 +141,7 @@ fn run_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
         }
         let (config, system) = run_of(&options, Seed(first.0 + number)).map_err(Failure::usage)?;
         print_drawn(&options, &config, &system);
-        match one_run(&config, &system, json, pipeline)? {
+        match one_run(&config, &system, arguments, pipeline)? {
             Ran { exit_code: 0, was_asked_to_end: false } => valid.push(config),
             Ran { exit_code, .. } => return Ok(exit_code),
         }
@@ -196,13 +195,13 @@ fn repeated(
     config: &TestConfig,
     system: &System,
     count: u64,
-    json: bool,
+    arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
     let mut codes = Vec::new();
     for number in 1..=count {
         eprintln!("run {number} of {count}");
-        let ran = one_run(config, system, json, pipeline)?;
+        let ran = one_run(config, system, arguments, pipeline)?;
         codes.push(ran.exit_code);
         if ran.was_asked_to_end {
             break;
@@ -243,12 +242,14 @@ struct Ran {
 fn one_run(
     config: &TestConfig,
     system: &System,
-    json: bool,
+    arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
 ) -> Result<Ran, Failure> {
     // Not the same arguments again: what they name may be readable but once (a pipe), and no seed would be the same.
     let mut inside: Vec<OsString> = vec!["test".into(), "--resolved".into(), config.to_toml().into()];
-    inside.extend(json.then(|| "--json".into()));
+    inside.extend(arguments.json.then(|| "--json".into()));
+    // One run, which then does not suggest to repeat it.
+    inside.extend(arguments.repeat.map(|_| "--repeat=1".into()));
     let results = pipeline.file_for_inside(&config.out)?;
     if let Some(file) = &results {
         inside.extend(["--results".into(), file.path().into()]);
@@ -265,7 +266,7 @@ fn one_run(
             Ok(Ran { exit_code, was_asked_to_end })
         }
         Entered::Inside(namespaces) => {
-            let exit_code = run_and_report(config, system, Some(&namespaces), json, pipeline)?;
+            let exit_code = run_and_report(config, system, Some(&namespaces), arguments, pipeline)?;
             Ok(Ran { exit_code, was_asked_to_end: false })
         }
     }
@@ -319,7 +320,7 @@ fn run_and_report(
     config: &TestConfig,
     system: &System,
     namespaces: Option<&TestNamespaces>,
-    json: bool,
+    arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
     let directory = begin(config)?;
@@ -344,7 +345,11 @@ fn run_and_report(
     for warning in &outcome.warnings {
         eprintln!("labrys: warning: {warning}");
     }
-    print_result(config, &directory, &outcome.verdict, json, pipeline)
+    let exit_code = print_result(config, &directory, &outcome.verdict, arguments.json, pipeline)?;
+    if arguments.repeat.is_none() {
+        print_next_step(config, &directory, &outcome.verdict);
+    }
+    Ok(exit_code)
 }
 
 fn start_log(directory: &RunDirectory) -> Result<(), Failure> {
@@ -407,9 +412,6 @@ pub fn print_result(
     let inputs = Inputs { history: &history, verdict, run: &run };
     let page = report::write(&directory.report(), &inputs).context("writing the report")?;
     print!("{}", summary::text(&inputs, Some(Path::new(&from_here(&page))), exit::colour()));
-    if verdict.validity == Validity::Invalid {
-        println!("next    {}", next_step(config, directory));
-    }
     pipeline.add(Suite::of(&inputs, &directory.history(), Some(&page)));
     if json {
         let detected = first_violation(&history, verdict, config.consistency_level());
@@ -429,8 +431,12 @@ pub fn print_result(
     Ok(exit::of(verdict.validity))
 }
 
-/// The command that shows more about a run that failed: a smaller one, where the simulator has all of it, or else how often it fails.
-fn next_step(config: &TestConfig, directory: &RunDirectory) -> String {
+/// Prints the command that shows more about a run that failed: a smaller one, where the simulator has all of it, or else how often it fails.
+pub(super) fn print_next_step(config: &TestConfig, directory: &RunDirectory, verdict: &Verdict) {
+    let is_shrunk = config.is_simulated() && config.simulation.violates.is_some();
+    if verdict.validity != Validity::Invalid || is_shrunk {
+        return;
+    }
     let is_simulated = |scheduled: &Scheduled| match &scheduled.fault {
         Fault::Disk { fault, .. } => !fault.needs_real_nodes(),
         fault => !fault.family().needs_real_nodes(),
@@ -441,9 +447,9 @@ fn next_step(config: &TestConfig, directory: &RunDirectory) -> String {
         && planned(config).is_ok_and(|schedule| schedule.faults.iter().all(is_simulated));
     let (run, file) = (from_here(directory.path()), from_here(directory.config()));
     match config.testbed.as_str() {
-        _ if has_all => format!("labrys shrink {run}"),
-        NETNS => format!("labrys test {file} --repeat 5"),
-        _ => format!("labrys test {file}"),
+        _ if has_all => println!("next    labrys shrink {run}"),
+        NETNS => println!("next    labrys test {file} --repeat 5"),
+        _ => println!("next    labrys test {file}"),
     }
 }
 
