@@ -67,6 +67,8 @@ fn cases() -> Vec<Case> {
     // Both begin before either ends.
     let skew: Vec<&str> = skew.lines().collect();
     let skew = [skew[0], skew[2], skew[1], skew[3]].join("\n");
+    let also_aborted =
+        format!("{skew}\n{}", edn("2 txn! [[:append :z 1]]; 3 txn [[:r :z nil]] → [[:r :z [1]]]"));
     let stale_transaction = edn("0 txn [[:w :x 1]]; 1 txn [[:w :x 2]]; 0 txn [[:r :x nil]] → [[:r :x 1]]");
     let visible_failure = edn("0 write! 7; 1 read nil → 7; 1 write 8");
     let recorded = r#"{"time_ns":1,"process":0,"kind":"invoke","f":"read","value":null}
@@ -129,6 +131,8 @@ fn cases() -> Vec<Case> {
         ("empty-text.json", empty.to_owned(), "", 0, "valid"),
         ("records.json", records.to_owned(), "", 1, READ_7),
         ("table.csv", table.to_owned(), "", 1, READ_7),
+        ("no-read.edn", edn("0 write 1; 1 read! nil"), "", 2, "add --allow-vacuous"),
+        ("no-read-allowed.edn", edn("0 write 1; 1 read! nil"), "--allow-vacuous", 0, "valid"),
         ("ambiguous.edn", edn("0 add 1"), "", 254, "--model"),
         ("unknown.edn", edn("0 fly 1"), "", 254, "fly"),
         ("skew.edn", skew.clone(), "", 1, "T1 did not see T2's append of 1 to key :y, so T1 comes before T2"),
@@ -139,6 +143,8 @@ fn cases() -> Vec<Case> {
             0,
             "the transactions violate repeatable-read",
         ),
+        ("aborted.edn", also_aborted.clone(), "--consistency snapshot-isolation", 1, "read-committed (G1a)."),
+        ("aborted-skew.edn", also_aborted, "--consistency snapshot-isolation", 1, "level allows: G2-item"),
         ("fractured.edn", fractured_list, "", 1, "satisfy: monotonic-atomic-view, strong-read-committed;"),
         ("old-list.edn", old_list.clone(), "", 0, "assumes that key :x held 9 before the first transaction"),
         ("old-list-none.edn", old_list, "--initial nil", 1, "garbage-read"),
@@ -298,7 +304,7 @@ fn answers() -> Vec<Case> {
             unequal.replace("\"old\":1", "\"old\":3"),
             "",
             0,
-            "Probably a `cas` found another value",
+            "probably a `cas` found another value",
         ),
         ("not-found.jsonl", not_found, "", 2, USUAL),
         ("sadd.csv", members("SADD", ["1", "1"]), "", 1, "but it is in the set"),
@@ -478,6 +484,14 @@ fn a_history_gets_the_right_verdict_or_a_helpful_message() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn it_is_not_suggested_to_accept_a_history_in_which_nothing_succeeded() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("failed.edn"), edn("0 write! 1; 1 read! nil")).unwrap();
+    let printed = run(directory.path(), "check failed.edn").printed();
+    assert!(printed.contains("no operation succeeded") && !printed.contains("--allow-vacuous"), "{printed}");
 }
 
 /// The first table of `docs/formats.md` has a command for each kind of file, and a link to an example of such a file.

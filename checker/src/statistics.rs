@@ -80,7 +80,7 @@ fn vacuity(functions: &[Function<'_>]) -> Option<String> {
     let never: Vec<String> = functions
         .iter()
         .filter(|function| function.counts.ok == 0 && !MAY_ALWAYS_FAIL.contains(&function.name))
-        .map(|Function { name, counts, .. }| format!("{name} (tried {} times)", counts.fail + counts.info))
+        .map(|Function { name, counts, .. }| format!("{name} (attempts: {})", counts.fail + counts.info))
         .collect();
     (!never.is_empty()).then(|| format!("never succeeded: {}", never.join(", ")))
 }

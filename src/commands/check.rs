@@ -16,7 +16,7 @@ use labrys_checker::transactions::sessions::Guarantee;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_checker::{Budget, Isolation, check};
 use labrys_harness::memory::half_of_the_memory_bytes;
-use labrys_history::{Format, History, OrderBy, ReadReport, Value, names_of_fields, read_history};
+use labrys_history::{EventKind, Format, History, OrderBy, ReadReport, Value, names_of_fields, read_history};
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, counterexample, linearizations, report, summary};
 use serde::Serialize;
@@ -97,7 +97,7 @@ pub struct Arguments {
     /// Memory limit of the checker for one file, in MiB [default: half of the machine's memory]
     #[arg(long, value_name = "MIB")]
     memory_limit: Option<usize>,
-    /// Accept a history without a successful operation as valid; otherwise its verdict is unknown
+    /// Accept a history in which no operation succeeded, or no attempt of a function; otherwise its verdict is unknown
     #[arg(long)]
     allow_vacuous: bool,
     /// Longest time without a successful operation; a longer outage makes the history invalid [default: no limit]
@@ -425,7 +425,17 @@ fn show(
     if verdict.validity != Validity::Valid || page.is_some() {
         print!("{}", summary::text(&inputs, page.as_deref(), exit::colour()));
     }
+    if is_worth_accepting(history, verdict) {
+        println!("next    if you expect these failures, add --allow-vacuous");
+    }
     Ok(())
+}
+
+/// Whether the verdict is unknown only because too little succeeded. Not if nothing did: that is a broken test, and must not pass a pipeline.
+fn is_worth_accepting(history: &History, verdict: &Verdict) -> bool {
+    let not_valid = verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
+    not_valid.map(|check| &check.checker).eq([Statistics::NAME])
+        && history.events().iter().any(|event| event.process.is_client() && event.kind == EventKind::Ok)
 }
 
 fn read(file: &Path, arguments: &Arguments) -> anyhow::Result<ReadReport> {

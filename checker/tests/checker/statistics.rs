@@ -68,8 +68,8 @@ fn a_run_that_exercised_nothing_is_unknown() {
     for (text, reason) in [
         ("", "the history has no client operations"),
         ("0 inv w1; 0 info; 1 inv r; 1 fail", "no operation succeeded"),
-        ("0 inv w1; 0 ok; 1 inv r; 1 fail", "never succeeded: read (tried 1 times)"),
-        ("0 inv w1; 0 info; 1 inv w1; 1 fail; 2 inv r; 2 ok nil", "never succeeded: write (tried 2 times)"),
+        ("0 inv w1; 0 ok; 1 inv r; 1 fail", "never succeeded: read (attempts: 1)"),
+        ("0 inv w1; 0 info; 1 inv w1; 1 fail; 2 inv r; 2 ok nil", "never succeeded: write (attempts: 2)"),
     ] {
         let verdict = statistics_of(text);
         assert_eq!((verdict.validity, verdict.reason.as_str()), (Validity::Unknown, reason), "{text}");

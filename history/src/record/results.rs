@@ -74,8 +74,8 @@ pub(crate) fn understand_results(gathered: &mut Gathered, is_of_jepsen: bool) ->
         unchecked.remark("results of `add`, `remove` or `delete` that are not checked"),
         replaced.remark("results of `put` or `write`, taken for the values that these replaced"),
         unsuccessful.remark(
-            "operations that did not succeed, but not because of a timeout or a lost connection. Probably a `cas` found another value, a read \
-             found nothing, and others had no effect. A field `status` with `fail` or `info` says it for certain",
+            "operations that did not succeed, but not because of a timeout or a lost connection (probably a `cas` found another value, a read \
+             found nothing, and others had no effect; a field `status` with `fail` or `info` says it for certain)",
         ),
         unclear.remark("results `true` of `add` or `remove`, which probably say that the set changed"),
     ];
