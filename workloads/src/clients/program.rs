@@ -11,7 +11,7 @@
 
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -19,12 +19,17 @@ use labrys_history::Value;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::is_silent;
 use crate::{Client, ClientFactory, Op, OpenError, Outcome};
 
 /// How long a program may owe an answer after the timeout of its operation.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+
+/// So many programs for one node may owe their first answer at a time; further clients wait. Without a limit, each timeout starts another program,
+/// the starts take the processors from each other, and none is ever in time.
+const STARTING_AT_ONCE: usize = 2;
 
 /// How the program is started for a client of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,15 +49,11 @@ pub struct Programs {
     directory: PathBuf,
     /// Where their standard error goes.
     log_file: PathBuf,
-    /// Programs that owe no answer, by node.
-    idle: Idle,
+    /// By node: its programs that no client has and that owe no answer, and [`STARTING_AT_ONCE`] permits.
+    pools: Vec<(Idle, Arc<Semaphore>)>,
 }
 
-type Idle = Arc<Mutex<Vec<Vec<Running>>>>;
-
-fn keep(idle: &Idle, node: usize, running: Running) {
-    idle.lock().unwrap_or_else(PoisonError::into_inner)[node].push(running);
-}
+type Idle = watch::Sender<Vec<Running>>;
 
 /// A program that runs.
 #[derive(Debug)]
@@ -63,6 +64,8 @@ struct Running {
     output: BufReader<ChildStdout>,
     /// Of the last request.
     id: u64,
+    /// Until its first answer.
+    starting: Option<OwnedSemaphorePermit>,
 }
 
 /// An operation as the program gets it.
@@ -101,11 +104,33 @@ enum AnswerKind {
 impl Programs {
     /// One command for each node. What the programs write to standard error is appended to `log_file`.
     pub fn new(commands: Vec<ProgramCommand>, directory: PathBuf, log_file: PathBuf) -> Programs {
-        let idle = commands.iter().map(|_| Vec::new()).collect();
-        Programs { commands, directory, log_file, idle: Arc::new(Mutex::new(idle)) }
+        let pool = |_| (Idle::default(), Arc::new(Semaphore::new(STARTING_AT_ONCE)));
+        Programs { pools: commands.iter().map(pool).collect(), commands, directory, log_file }
     }
 
-    fn start(&self, node: usize) -> std::io::Result<Running> {
+    /// An idle program, or a new one, whichever is possible first.
+    async fn next(&self, node: usize) -> std::io::Result<Running> {
+        let (idle, permits) = &self.pools[node];
+        let mut returned = idle.subscribe();
+        loop {
+            let mut taken = None;
+            // Wakes no other client.
+            idle.send_if_modified(|idle| {
+                taken = idle.pop();
+                false
+            });
+            if let Some(running) = taken {
+                return Ok(running);
+            }
+            tokio::select! {
+                biased;
+                _ = returned.changed() => {}
+                Ok(permit) = Arc::clone(permits).acquire_owned() => return self.start(node, permit),
+            }
+        }
+    }
+
+    fn start(&self, node: usize, permit: OwnedSemaphorePermit) -> std::io::Result<Running> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log_file)?;
         let mut words = self.commands[node].command.iter();
         let program = words.next().ok_or(std::io::ErrorKind::InvalidInput)?;
@@ -114,7 +139,7 @@ impl Programs {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
         match (child.stdin.take(), child.stdout.take()) {
             (Some(input), Some(output)) => {
-                Ok(Running { child, input, output: BufReader::new(output), id: 0 })
+                Ok(Running { child, input, output: BufReader::new(output), id: 0, starting: Some(permit) })
             }
             _ => Err(std::io::ErrorKind::BrokenPipe.into()),
         }
@@ -124,22 +149,17 @@ impl Programs {
 #[async_trait]
 impl ClientFactory for Programs {
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
-        let waiting = self.idle.lock().unwrap_or_else(PoisonError::into_inner)[node].pop();
-        let running = match waiting {
-            Some(running) => running,
-            None => self.start(node).map_err(|error| {
-                let ProgramCommand { address, command } = &self.commands[node];
-                let detail = format!("`{}`: {error}", command.join(" "));
-                OpenError { process, address: address.clone(), detail }
-            })?,
-        };
-        Ok(Box::new(ProgramClient { process, node, running: Some(running), idle: Arc::clone(&self.idle) }))
+        let running = self.next(node).await.map_err(|error| {
+            let ProgramCommand { address, command } = &self.commands[node];
+            let detail = format!("`{}`: {error}", command.join(" "));
+            OpenError { process, address: address.clone(), detail }
+        })?;
+        Ok(Box::new(ProgramClient { process, running: Some(running), idle: self.pools[node].0.clone() }))
     }
 }
 
 struct ProgramClient {
     process: u64,
-    node: usize,
     /// `None` from the moment in which an answer is owed until it is here.
     running: Option<Running>,
     idle: Idle,
@@ -148,7 +168,7 @@ struct ProgramClient {
 impl Drop for ProgramClient {
     fn drop(&mut self) {
         if let Some(running) = self.running.take() {
-            keep(&self.idle, self.node, running);
+            self.idle.send_modify(|idle| idle.push(running));
         }
     }
 }
@@ -191,6 +211,7 @@ impl Client for ProgramClient {
         // Asked and waited for in this task: another one for each operation would cost as much as a fast program takes.
         let mut asked = Box::pin(async move {
             let answer = ask(&mut running, &line).await;
+            running.starting = None;
             (running, answer)
         });
         match tokio::time::timeout(timeout, &mut asked).await {
@@ -201,11 +222,11 @@ impl Client for ProgramClient {
             // How far the program got is unknown.
             Ok((_, Err(problem))) => Outcome::Info { error: error("client-failed", &problem) },
             Err(_) => {
-                let (idle, node) = (Arc::clone(&self.idle), self.node);
+                let idle = self.idle.clone();
                 tokio::spawn(async move {
                     // The late answer is ignored, and the program can go on.
                     if let Ok((running, Ok(_))) = tokio::time::timeout(ANSWERS_WITHIN, asked).await {
-                        keep(&idle, node, running);
+                        idle.send_modify(|idle| idle.push(running));
                     }
                 });
                 Outcome::Info { error: Value::keyword("timeout") }
@@ -337,11 +358,41 @@ mod tests {
         assert_eq!(late, Outcome::Info { error: Value::keyword("timeout") });
         drop(client);
         std::fs::remove_file(&wait).expect("removed");
-        while programs.idle.lock().expect("no panic")[0].is_empty() {
-            tokio::task::yield_now().await;
-        }
+        programs.pools[0].0.subscribe().wait_for(|idle| !idle.is_empty()).await.expect("the pool is there");
         let mut client = programs.open(1, 0).await.expect("it is idle");
         assert_eq!(client.invoke(&read(), Duration::from_secs(10)).await, Outcome::Ok(Value::Int(2)));
+    }
+
+    #[tokio::test]
+    async fn a_client_waits_while_other_programs_are_starting_until_they_answer_or_end() {
+        for then in [r#"echo '{"type":"ok"}'"#, "exit"] {
+            let directory = tempfile::tempdir().expect("a directory");
+            let wait = directory.path().join("wait");
+            std::fs::write(&wait, "").expect("written");
+            let programs =
+                factory(directory.path(), &format!("while [ -e wait ]; do sleep 0.01; done; {then}"));
+            for _ in 0..STARTING_AT_ONCE {
+                let mut client = programs.open(0, 0).await.expect("sh is there");
+                let late = client.invoke(&read(), Duration::from_millis(1)).await;
+                assert_eq!(late, Outcome::Info { error: Value::keyword("timeout") });
+            }
+            let mut next = programs.open(1, 0);
+            assert!(std::future::poll_fn(|context| next.as_mut().poll(context).is_pending().into()).await);
+            std::fs::remove_file(&wait).expect("removed");
+            next.await.expect("a program");
+        }
+    }
+
+    #[tokio::test]
+    async fn programs_that_have_answered_do_not_hold_up_new_ones() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let programs = factory(directory.path(), r#"echo "{\"type\":\"ok\",\"value\":$((n+=1))}""#);
+        let mut clients = Vec::new();
+        for _ in 0..=STARTING_AT_ONCE {
+            let mut client = programs.open(0, 0).await.expect("sh is there");
+            assert_eq!(client.invoke(&read(), Duration::from_secs(10)).await, Outcome::Ok(Value::Int(1)));
+            clients.push(client);
+        }
     }
 
     #[tokio::test]

@@ -15,7 +15,7 @@ use super::{Cluster, Readiness};
 use crate::config::{ConfigError, invalid};
 use crate::system::{ClientKind, Endpoints, System, Variables};
 
-/// How long programs that are clients may take to start, all at once.
+/// How long a program that is a client may take to start.
 const CLIENTS_START_WITHIN: Duration = Duration::from_secs(9);
 
 impl Cluster {
@@ -42,12 +42,17 @@ impl Cluster {
             let (clients, node) = (self.clients(), thread % self.addresses.len());
             started.spawn(async move {
                 let mut client = clients.open(0, node).await.ok()?;
-                client.invoke(&Op::new("read", Value::Nil).on_key(Value::Int(0)), CLIENTS_START_WITHIN).await;
-                Some(client)
+                let read = Op::new("read", Value::Nil).on_key(Value::Int(0));
+                let outcome = client.invoke(&read, CLIENTS_START_WITHIN).await;
+                (outcome != Outcome::Info { error: Value::keyword("timeout") }).then_some(client)
             });
         }
         // Held until all have been started, so that each thread finds one of its own.
-        started.join_all().await;
+        let mut held = Vec::new();
+        // Programs start few at a time. If one does not answer, waiting for all others could take minutes.
+        while let Some(Ok(Some(client))) = started.join_next().await {
+            held.push(client);
+        }
     }
 
     /// A read of a key through each node. It is in no history.
