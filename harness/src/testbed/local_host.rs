@@ -307,8 +307,10 @@ impl Host for LocalHost {
         if output.status.success() {
             Ok(String::from_utf8_lossy(&output.stdout).into_owned())
         } else {
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            Err(failed(format!("{}: {}", output.status, stderr.trim())))
+            Err(failed(match String::from_utf8_lossy(&output.stderr).trim() {
+                "" => output.status.to_string(),
+                said => format!("{}: {said}", output.status),
+            }))
         }
     }
 
