@@ -73,9 +73,11 @@ pub fn drawn(given: TestOptions, seed: Seed, description: &Description, missing:
 pub fn in_words(given: &TestOptions, config: &TestConfig) -> String {
     let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
     let is_usual = config.consistency == Level::default().name();
+    let is_longer = config.time_limit > tables::TIME_LIMIT_BOUNDS.0;
     let has_inbound_cut = config.inbound_cut != InboundCut::None;
     let flags = [
         ("nodes", given.nodes.is_none(), config.nodes.to_string()),
+        ("time-limit", given.time_limit.is_none() && is_longer, duration(config.time_limit)),
         ("workload", given.workload.is_none(), config.workload.clone()),
         ("consistency", given.consistency.is_none() && !is_usual, config.consistency.clone()),
         ("concurrency", given.concurrency.is_none(), config.concurrency.to_string()),
@@ -171,6 +173,7 @@ impl<'a> Swarm<'a> {
         let rates = if self.is_simulated() { tables::RATES_SIMULATED } else { tables::RATES };
         TestOptions {
             nodes: Some(nodes),
+            time_limit: self.time_limit(failover_time),
             consistency: self.consistency(workload.as_deref()),
             concurrency: Some(Concurrency::Threads(threads)),
             key_count: Some(keys),
@@ -278,6 +281,16 @@ impl<'a> Swarm<'a> {
         let options = [self.given.system_options().unwrap_or_default(), drawn.to_vec()].concat();
         let described = || self.description.failover(&options).unwrap_or(tables::FAILOVER_TIME);
         self.given.failover_time.unwrap_or_else(described)
+    }
+
+    /// Long enough for some failovers, if the times of the faults are drawn around `failover_time`.
+    fn time_limit(&self, failover_time: Duration) -> Option<Duration> {
+        let has_no_faults =
+            self.given.nemesis.as_ref().is_some_and(|kinds| kinds.iter().all(|kind| kind == "none"));
+        let has_own_times = self.given.faults.is_some() || self.has_interval();
+        let (shortest, longest) = tables::TIME_LIMIT_BOUNDS;
+        let time_limit = failover_time.saturating_mul(tables::TIME_LIMIT).clamp(shortest, longest);
+        (!has_no_faults && !has_own_times).then_some(time_limit)
     }
 
     fn operation_timeout(&self, failover_time: Duration) -> Duration {

@@ -43,6 +43,12 @@ pub const OPERATION_TIMEOUT_BOUNDS: (Duration, Duration) =
 /// The time that a system takes to choose a new leader, if its description does not say it.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
+/// How long a run with faults lasts, in times that the system takes to choose a new leader. With ten, most runs of Redis had no failover.
+pub const TIME_LIMIT: u32 = 30;
+
+/// Shortest and longest duration of such a run.
+pub const TIME_LIMIT_BOUNDS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(180));
+
 /// Numbers of kinds from a row of [`KINDS`] in one run.
 pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 

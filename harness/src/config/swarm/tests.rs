@@ -260,3 +260,24 @@ fn what_was_drawn_is_printed_as_flags_without_what_was_given() {
         assert!(!words.contains(given), "{words}");
     }
 }
+
+#[test]
+fn a_run_with_drawn_times_of_faults_lasts_for_thirty_failovers() {
+    let slow = "failover-time = '3s'";
+    for (text, seconds) in [
+        (String::new(), 30),
+        ("failover-time = '150ms'".to_owned(), 30),
+        (slow.to_owned(), 90),
+        (format!("{slow}\nnemesis = ['partition:leader']"), 90),
+        ("failover-time = '1m'".to_owned(), 180),
+        (format!("{slow}\ntime-limit = '5s'"), 5),
+        (format!("{slow}\nnemesis = ['none']"), 30),
+        (format!("{slow}\nnemesis-interval = '5s'"), 30),
+        (format!("{slow}\nfaults = [{{ at-ms = 1, duration-ms = 9, kind = 'pause', target = 'one' }}]"), 30),
+    ] {
+        let config = resolved(&text, 1);
+        assert_eq!(config.time_limit, Duration::from_secs(seconds), "{text}");
+        let words = in_words(&given(&text), &config);
+        assert_eq!(words.contains("--time-limit"), seconds > 30, "{text}: {words}");
+    }
+}
