@@ -31,6 +31,7 @@ use crate::system::{Choice, Condition, Description};
 /// The options that [`drawn`] sets, and those whose default depends on these, by their names on the command line.
 pub const DRAWN: &[&str] = &[
     "nodes",
+    "time-limit",
     "workload",
     "consistency",
     "concurrency",
@@ -229,7 +230,8 @@ impl<'a> Swarm<'a> {
     /// Whether the user has set an interval, for all kinds of faults or for one.
     fn has_interval(&self) -> bool {
         let mut kinds = self.given.nemesis.iter().flatten();
-        self.given.nemesis_interval.is_some() || kinds.any(|kind| kind.contains('='))
+        self.given.nemesis_interval.is_some_and(|interval| !interval.is_zero())
+            || kinds.any(|kind| kind.contains('='))
     }
 
     /// One for each machine, if there is a list of them.

@@ -273,6 +273,7 @@ fn a_run_with_drawn_times_of_faults_lasts_for_thirty_failovers() {
         (format!("{slow}\ntime-limit = '5s'"), 5),
         (format!("{slow}\nnemesis = ['none']"), 30),
         (format!("{slow}\nnemesis-interval = '5s'"), 30),
+        (format!("{slow}\nnemesis-interval = '0s'"), 90),
         (format!("{slow}\nfaults = [{{ at-ms = 1, duration-ms = 9, kind = 'pause', target = 'one' }}]"), 30),
     ] {
         let config = resolved(&text, 1);
