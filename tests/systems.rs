@@ -57,6 +57,21 @@ fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_n
 }
 
 #[test]
+fn no_operation_of_a_run_is_the_first_of_its_client_program() {
+    let Some(directory) = example() else { return };
+    let counts = r#"while read -r _; do n=$((n+1)); echo "{\"type\":\"fail\",\"error\":\"line $n.\"}"; done"#;
+    fs::write(directory.path().join("my-db/counts.sh"), counts).unwrap();
+    let file = directory.path().join("my-db/system.toml");
+    let ready =
+        r#"ready = ['python3', '-c', "import socket; socket.create_connection(('{address}', {port}))"]"#;
+    fs::write(&file, format!("{ready}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
+    let test = "test --system ./my-db --nemesis none --time-limit 1s --concurrency 8 --operation-timeout 1m";
+    finish(labrys(directory.path(), test).args(["--option", "client=sh counts.sh"]));
+    let history = fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
+    assert!(history.contains("line 2.") && !history.contains("line 1."), "{history}");
+}
+
+#[test]
 fn every_example_client_passes_the_check() {
     let Some(directory) = example() else { return };
     for (program, command) in [

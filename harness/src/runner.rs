@@ -106,7 +106,11 @@ async fn run_on(
     let mut warnings = unplanned_faults(config)?;
     enter(Phase::Starting);
     set_up_and_start(&rig.cluster, config.recovery_timeout).await?;
-    rig.cluster.start_clients(config.threads()).await;
+    tokio::select! {
+        // Clients that have not started by then start during the run.
+        _ = tokio::time::timeout(config.recovery_timeout, rig.cluster.start_clients(config.threads())) => {}
+        () = stop.given() => {}
+    }
     let mut stage = Stage::set(config, directory, rig, stop)?;
     if config.workload == register::NAME && !rig.cluster.clients().offers(COMPARE_AND_SET) {
         let system = &config.system;

@@ -19,7 +19,7 @@ use labrys_history::Value;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::is_silent;
 use crate::{Client, ClientFactory, Op, OpenError, Outcome};
@@ -27,9 +27,13 @@ use crate::{Client, ClientFactory, Op, OpenError, Outcome};
 /// How long a program may owe an answer after the timeout of its operation.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 
-/// So many programs for one node may owe their first answer at a time; further clients wait. Without a limit, each timeout starts another program,
+/// So many programs for one node may be starting at a time; further clients wait. Without a limit, each timeout starts another program,
 /// the starts take the processors from each other, and none is ever in time.
 const STARTING_AT_ONCE: usize = 2;
+
+/// A program is starting until its first answer, but at most so long. It may be waiting for a paused node, and that node needs further requests
+/// that it can answer when it wakes up.
+const STARTS_WITHIN: Duration = Duration::from_secs(3);
 
 /// How the program is started for a client of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,8 +68,8 @@ struct Running {
     output: BufReader<ChildStdout>,
     /// Of the last request.
     id: u64,
-    /// Until its first answer.
-    starting: Option<OwnedSemaphorePermit>,
+    /// Dropped with the first answer, which frees the program's permit.
+    starting: Option<oneshot::Sender<()>>,
 }
 
 /// An operation as the program gets it.
@@ -137,9 +141,14 @@ impl Programs {
         let mut command = Command::new(program);
         command.args(words).current_dir(&self.directory).kill_on_drop(true);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
+        let (starting, started) = oneshot::channel();
+        tokio::spawn(async move {
+            let _ = tokio::time::timeout(STARTS_WITHIN, started).await;
+            drop(permit);
+        });
         match (child.stdin.take(), child.stdout.take()) {
             (Some(input), Some(output)) => {
-                Ok(Running { child, input, output: BufReader::new(output), id: 0, starting: Some(permit) })
+                Ok(Running { child, input, output: BufReader::new(output), id: 0, starting: Some(starting) })
             }
             _ => Err(std::io::ErrorKind::BrokenPipe.into()),
         }
@@ -285,6 +294,8 @@ fn error(name: &str, detail: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::timeout;
+
     use super::*;
 
     /// A program in the shell that does `body` with each line, which is in `$line`.
@@ -363,35 +374,52 @@ mod tests {
         assert_eq!(client.invoke(&read(), Duration::from_secs(10)).await, Outcome::Ok(Value::Int(2)));
     }
 
-    #[tokio::test]
-    async fn a_client_waits_while_other_programs_are_starting_until_they_answer_or_end() {
-        for then in [r#"echo '{"type":"ok"}'"#, "exit"] {
-            let directory = tempfile::tempdir().expect("a directory");
-            let wait = directory.path().join("wait");
-            std::fs::write(&wait, "").expect("written");
-            let programs =
-                factory(directory.path(), &format!("while [ -e wait ]; do sleep 0.01; done; {then}"));
-            for _ in 0..STARTING_AT_ONCE {
-                let mut client = programs.open(0, 0).await.expect("sh is there");
-                let late = client.invoke(&read(), Duration::from_millis(1)).await;
-                assert_eq!(late, Outcome::Info { error: Value::keyword("timeout") });
-            }
-            let mut next = programs.open(1, 0);
-            assert!(std::future::poll_fn(|context| next.as_mut().poll(context).is_pending().into()).await);
-            std::fs::remove_file(&wait).expect("removed");
-            next.await.expect("a program");
+    /// Programs that hold all permits, and a further client that waits. Time passes only while all tasks wait for it.
+    async fn with_waiting_client(
+        programs: &Programs,
+    ) -> (Vec<Box<dyn Client>>, impl Future<Output = Result<Box<dyn Client>, OpenError>>) {
+        tokio::time::pause();
+        let mut starting = Vec::new();
+        for _ in 0..STARTING_AT_ONCE {
+            starting.push(programs.open(0, 0).await.expect("sh is there"));
         }
+        let mut next = programs.open(1, 0);
+        assert!(timeout(STARTS_WITHIN / 4, &mut next).await.is_err(), "one more has started");
+        (starting, next)
     }
 
     #[tokio::test]
-    async fn programs_that_have_answered_do_not_hold_up_new_ones() {
+    async fn a_waiting_client_takes_a_program_that_becomes_idle() {
         let directory = tempfile::tempdir().expect("a directory");
-        let programs = factory(directory.path(), r#"echo "{\"type\":\"ok\",\"value\":$((n+=1))}""#);
-        let mut clients = Vec::new();
-        for _ in 0..=STARTING_AT_ONCE {
-            let mut client = programs.open(0, 0).await.expect("sh is there");
-            assert_eq!(client.invoke(&read(), Duration::from_secs(10)).await, Outcome::Ok(Value::Int(1)));
-            clients.push(client);
+        let programs = factory(directory.path(), ":");
+        let (mut starting, next) = with_waiting_client(&programs).await;
+        starting.pop();
+        let _client = timeout(STARTS_WITHIN / 4, next).await.expect("woken").expect("a program");
+        assert!(programs.pools[0].0.borrow().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_waiting_client_starts_a_program_when_others_are_silent_for_too_long() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let programs = factory(directory.path(), ":");
+        let (_silent, next) = with_waiting_client(&programs).await;
+        timeout(STARTS_WITHIN, next).await.expect("a permit").expect("a program");
+    }
+
+    #[tokio::test]
+    async fn a_waiting_client_starts_a_program_when_another_answers_or_ends() {
+        for body in [r#"echo '{"type":"ok"}'"#, "exit"] {
+            let directory = tempfile::tempdir().expect("a directory");
+            let programs = factory(directory.path(), body);
+            let (mut starting, next) = with_waiting_client(&programs).await;
+            // While a blocking task runs, paused time stands still: the program may take any real time.
+            let (answered, is_answered) = oneshot::channel::<()>();
+            let standstill = tokio::task::spawn_blocking(|| is_answered.blocking_recv().ok());
+            starting[0].invoke(&read(), STARTS_WITHIN).await;
+            drop(answered);
+            standstill.await.expect("no panic");
+            timeout(STARTS_WITHIN / 4, next).await.expect("a permit").expect("a program");
+            tokio::time::resume();
         }
     }
 

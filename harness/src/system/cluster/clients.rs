@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// Starts as many clients as a run has threads, if they are programs: the first operations must not wait for that. They read once, which is in
-    /// no history.
+    /// no history. Programs start few at a time, so this can take long; those that have answered stay if it is cancelled.
     pub async fn start_clients(&self, threads: usize) {
         if matches!(self.system.description.client, ClientKind::Protocol { .. }) {
             return;
@@ -42,17 +42,12 @@ impl Cluster {
             let (clients, node) = (self.clients(), thread % self.addresses.len());
             started.spawn(async move {
                 let mut client = clients.open(0, node).await.ok()?;
-                let read = Op::new("read", Value::Nil).on_key(Value::Int(0));
-                let outcome = client.invoke(&read, CLIENTS_START_WITHIN).await;
-                (outcome != Outcome::Info { error: Value::keyword("timeout") }).then_some(client)
+                client.invoke(&Op::new("read", Value::Nil).on_key(Value::Int(0)), CLIENTS_START_WITHIN).await;
+                Some(client)
             });
         }
         // Held until all have been started, so that each thread finds one of its own.
-        let mut held = Vec::new();
-        // Programs start few at a time. If one does not answer, waiting for all others could take minutes.
-        while let Some(Ok(Some(client))) = started.join_next().await {
-            held.push(client);
-        }
+        started.join_all().await;
     }
 
     /// A read of a key through each node. It is in no history.
