@@ -175,8 +175,8 @@ options! {
     [value_name = "NAME"] name: String = |_| "labrys".to_owned();
     /// Number of nodes, 1 to 99
     [value_name = "N"] nodes: usize = |_| 5;
-    /// How long clients run and faults are injected, e.g. 30s or 2m. Without it: 30s, or thirty times --failover-time if that is longer and the
-    /// times of the faults are drawn around it; at most 3m
+    /// How long clients run and faults are injected, e.g. 30s or 2m. Without it: thirty times --failover-time, from 30s to 3m; 30s with
+    /// --nemesis none
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
     /// Number of client threads: 10, or 2n for two per node

@@ -285,14 +285,13 @@ impl<'a> Swarm<'a> {
         self.given.failover_time.unwrap_or_else(described)
     }
 
-    /// Long enough for some failovers, if the times of the faults are drawn around `failover_time`.
+    /// Long enough for some failovers. The same with a list of faults: it may be the schedule of a default run.
     fn time_limit(&self, failover_time: Duration) -> Option<Duration> {
         let has_no_faults =
             self.given.nemesis.as_ref().is_some_and(|kinds| kinds.iter().all(|kind| kind == "none"));
-        let has_own_times = self.given.faults.is_some() || self.has_interval();
         let (shortest, longest) = tables::TIME_LIMIT_BOUNDS;
         let time_limit = failover_time.saturating_mul(tables::TIME_LIMIT).clamp(shortest, longest);
-        (!has_no_faults && !has_own_times).then_some(time_limit)
+        (!has_no_faults).then_some(time_limit)
     }
 
     fn operation_timeout(&self, failover_time: Duration) -> Duration {

@@ -262,7 +262,14 @@ fn what_was_drawn_is_printed_as_flags_without_what_was_given() {
 }
 
 #[test]
-fn a_run_with_drawn_times_of_faults_lasts_for_thirty_failovers() {
+fn an_interval_of_zero_keeps_the_outage_budget() {
+    let budget = |text: &str| resolved(text, 1).outage_budget;
+    assert_eq!(budget("nemesis-interval = '0s'"), tables::OUTAGE_BUDGET);
+    assert_eq!(budget("nemesis-interval = '5s'"), 100);
+}
+
+#[test]
+fn a_run_with_faults_lasts_for_thirty_failovers() {
     let slow = "failover-time = '3s'";
     for (text, seconds) in [
         (String::new(), 30),
@@ -272,9 +279,13 @@ fn a_run_with_drawn_times_of_faults_lasts_for_thirty_failovers() {
         ("failover-time = '1m'".to_owned(), 180),
         (format!("{slow}\ntime-limit = '5s'"), 5),
         (format!("{slow}\nnemesis = ['none']"), 30),
-        (format!("{slow}\nnemesis-interval = '5s'"), 30),
-        (format!("{slow}\nnemesis-interval = '0s'"), 90),
-        (format!("{slow}\nfaults = [{{ at-ms = 1, duration-ms = 9, kind = 'pause', target = 'one' }}]"), 30),
+        (format!("{slow}\nnemesis-interval = '5s'"), 90),
+        (
+            format!(
+                "{slow}\nfaults = [{{ at-ms = 80000, duration-ms = 9, kind = 'pause', target = 'one' }}]"
+            ),
+            90,
+        ),
     ] {
         let config = resolved(&text, 1);
         assert_eq!(config.time_limit, Duration::from_secs(seconds), "{text}");
