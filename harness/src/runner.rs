@@ -63,6 +63,9 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The one operation that workloads can do without.
 const COMPARE_AND_SET: &str = "cas";
 
+const CLIENTS_ARE_LATE: &str = "not all client programs answered within --recovery-timeout, so the first operations may fail. \
+    Read clients.log, raise --recovery-timeout, or lower --concurrency";
+
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 const OBSERVE_EVERY: Duration = Duration::from_millis(100);
 
@@ -107,8 +110,8 @@ async fn run_on(
     enter(Phase::Starting);
     set_up_and_start(&rig.cluster, config.recovery_timeout).await?;
     tokio::select! {
-        // Clients that have not started by then start during the run.
-        _ = tokio::time::timeout(config.recovery_timeout, rig.cluster.start_clients(config.threads())) => {}
+        () = rig.cluster.start_clients(config.threads()) => {}
+        () = tokio::time::sleep(config.recovery_timeout) => warnings.push(CLIENTS_ARE_LATE.to_owned()),
         () = stop.given() => {}
     }
     let mut stage = Stage::set(config, directory, rig, stop)?;
