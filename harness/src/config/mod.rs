@@ -170,15 +170,18 @@ macro_rules! options {
     };
 }
 
+/// How long a run lasts if nothing asks for more.
+const USUAL_TIME_LIMIT: Duration = Duration::from_secs(30);
+
 options! {
     /// Name of the test, and of the directory of its runs
     [value_name = "NAME"] name: String = |_| "labrys".to_owned();
     /// Number of nodes, 1 to 99
     [value_name = "N"] nodes: usize = |_| 5;
-    /// How long clients run and faults are injected, e.g. 30s or 2m. Without it: thirty times --failover-time, from 30s to 3m; 30s with
-    /// --nemesis none
+    /// How long clients run and faults are injected, e.g. 30s or 2m. If drawn: thirty times --failover-time, from 30s to 3m; 30s
+    /// without faults
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
+    time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| USUAL_TIME_LIMIT;
     /// Number of client threads: 10, or 2n for two per node
     [value_name = "N|Nn"] concurrency: Concurrency = |_| Concurrency::Threads(10);
     /// Mean number of operations per second, all clients together. 0: no limit
@@ -241,7 +244,7 @@ options! {
     /// How long a client waits for an answer. For the final reads of real nodes, it waits at least 2 s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     operation_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
-    /// How long the cluster may take to start, and to recover after the faults are undone
+    /// How long the cluster may take to start, then the client programs, and the cluster to recover after the faults are undone
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
     /// Liveness check after the recovery: the node with this role sends but receives nothing, and the others must have a leader. Needs three nodes that

@@ -287,11 +287,12 @@ impl<'a> Swarm<'a> {
 
     /// Long enough for some failovers. The same with a list of faults: it may be the schedule of a default run.
     fn time_limit(&self, failover_time: Duration) -> Option<Duration> {
-        let has_no_faults =
+        let has_list = self.given.faults.as_ref().is_some_and(|faults| !faults.families().is_empty());
+        let plans_no_faults =
             self.given.nemesis.as_ref().is_some_and(|kinds| kinds.iter().all(|kind| kind == "none"));
         let (shortest, longest) = tables::TIME_LIMIT_BOUNDS;
         let time_limit = failover_time.saturating_mul(tables::TIME_LIMIT).clamp(shortest, longest);
-        (!has_no_faults).then_some(time_limit)
+        (!plans_no_faults || has_list).then_some(time_limit)
     }
 
     fn operation_timeout(&self, failover_time: Duration) -> Duration {

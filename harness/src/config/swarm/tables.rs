@@ -47,7 +47,8 @@ pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 pub const TIME_LIMIT: u32 = 30;
 
 /// Shortest and longest duration of such a run.
-pub const TIME_LIMIT_BOUNDS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(180));
+pub const TIME_LIMIT_BOUNDS: (Duration, Duration) =
+    (crate::config::USUAL_TIME_LIMIT, Duration::from_secs(180));
 
 /// Numbers of kinds from a row of [`KINDS`] in one run.
 pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];

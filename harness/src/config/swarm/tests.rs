@@ -271,6 +271,7 @@ fn an_interval_of_zero_keeps_the_outage_budget() {
 #[test]
 fn a_run_with_faults_lasts_for_thirty_failovers() {
     let slow = "failover-time = '3s'";
+    let list = "faults = [{ at-ms = 80000, duration-ms = 9, kind = 'pause', target = 'one' }]";
     for (text, seconds) in [
         (String::new(), 30),
         ("failover-time = '150ms'".to_owned(), 30),
@@ -280,12 +281,9 @@ fn a_run_with_faults_lasts_for_thirty_failovers() {
         (format!("{slow}\ntime-limit = '5s'"), 5),
         (format!("{slow}\nnemesis = ['none']"), 30),
         (format!("{slow}\nnemesis-interval = '5s'"), 90),
-        (
-            format!(
-                "{slow}\nfaults = [{{ at-ms = 80000, duration-ms = 9, kind = 'pause', target = 'one' }}]"
-            ),
-            90,
-        ),
+        (format!("{slow}\n{list}"), 90),
+        (format!("{slow}\n{list}\nnemesis = ['none']"), 90),
+        (format!("{slow}\nfaults = []\nnemesis = ['none']"), 30),
     ] {
         let config = resolved(&text, 1);
         assert_eq!(config.time_limit, Duration::from_secs(seconds), "{text}");
