@@ -56,19 +56,41 @@ fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_n
     assert_eq!(history.matches(r#""f":"primary","value":{"node":"n1"}"#).count(), 1, "{history}");
 }
 
+/// A short run of the example whose client is `script`, which lets no operation succeed. It must say these words.
+fn run_with_client(directory: &Path, script: &str, options: &str, words: &[&str]) {
+    fs::write(directory.join("my-db/script.sh"), script).unwrap();
+    let file = directory.join("my-db/system.toml");
+    fs::write(&file, format!("ready = ['true']\n{}", fs::read_to_string(&file).unwrap())).unwrap();
+    let test = format!("test --system ./my-db --nemesis none --time-limit 1s {options}");
+    finish(labrys(directory, &test).args(["--option", "client=sh script.sh"]))
+        .expect_code(2)
+        .expect_words(words);
+}
+
 #[test]
 fn no_operation_of_a_run_is_the_first_of_its_client_program() {
     let Some(directory) = example() else { return };
     let counts = r#"while read -r _; do n=$((n+1)); echo "{\"type\":\"fail\",\"error\":\"line $n.\"}"; done"#;
-    fs::write(directory.path().join("my-db/counts.sh"), counts).unwrap();
-    let file = directory.path().join("my-db/system.toml");
-    let ready =
-        r#"ready = ['python3', '-c', "import socket; socket.create_connection(('{address}', {port}))"]"#;
-    fs::write(&file, format!("{ready}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
-    let test = "test --system ./my-db --nemesis none --time-limit 1s --concurrency 8 --operation-timeout 1m";
-    finish(labrys(directory.path(), test).args(["--option", "client=sh counts.sh"]));
+    run_with_client(
+        directory.path(),
+        counts,
+        "--concurrency 8 --operation-timeout 1m",
+        &["no operation succeeded"],
+    );
     let history = fs::read_to_string(directory.path().join("labrys-runs/latest/history.jsonl")).unwrap();
     assert!(history.contains("line 2.") && !history.contains("line 1."), "{history}");
+}
+
+#[test]
+fn a_run_with_a_silent_client_program_begins_with_a_warning() {
+    let Some(directory) = example() else { return };
+    let options = "--concurrency 1 --recovery-timeout 5s";
+    run_with_client(
+        directory.path(),
+        "cat > /dev/null",
+        options,
+        &["not all client programs answered", "clients.log"],
+    );
 }
 
 #[test]

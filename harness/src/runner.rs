@@ -110,8 +110,10 @@ async fn run_on(
     enter(Phase::Starting);
     set_up_and_start(&rig.cluster, config.recovery_timeout).await?;
     tokio::select! {
-        () = rig.cluster.start_clients(config.threads()) => {}
+        // The deadline first: the read of a silent program times out at the same moment.
+        biased;
         () = tokio::time::sleep(config.recovery_timeout) => warnings.push(CLIENTS_ARE_LATE.to_owned()),
+        () = rig.cluster.start_clients(config.threads(), config.recovery_timeout) => {}
         () = stop.given() => {}
     }
     let mut stage = Stage::set(config, directory, rig, stop)?;

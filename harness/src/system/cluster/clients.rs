@@ -15,9 +15,6 @@ use super::{Cluster, Readiness};
 use crate::config::{ConfigError, invalid};
 use crate::system::{ClientKind, Endpoints, System, Variables};
 
-/// How long a program that is a client may take to start.
-const CLIENTS_START_WITHIN: Duration = Duration::from_secs(9);
-
 impl Cluster {
     /// Clients that take `address` for every node.
     pub(crate) fn clients_at(&self, address: SocketAddr) -> Result<Arc<dyn ClientFactory>, ConfigError> {
@@ -33,7 +30,7 @@ impl Cluster {
 
     /// Starts as many clients as a run has threads, if they are programs: the first operations must not wait for that. They read once, which is in
     /// no history. Programs start few at a time, so this can take long; those that have answered stay if it is cancelled.
-    pub async fn start_clients(&self, threads: usize) {
+    pub async fn start_clients(&self, threads: usize, read_timeout: Duration) {
         if matches!(self.system.description.client, ClientKind::Protocol { .. }) {
             return;
         }
@@ -42,7 +39,7 @@ impl Cluster {
             let (clients, node) = (self.clients(), thread % self.addresses.len());
             started.spawn(async move {
                 let mut client = clients.open(0, node).await.ok()?;
-                client.invoke(&Op::new("read", Value::Nil).on_key(Value::Int(0)), CLIENTS_START_WITHIN).await;
+                client.invoke(&Op::new("read", Value::Nil).on_key(Value::Int(0)), read_timeout).await;
                 Some(client)
             });
         }
@@ -59,7 +56,11 @@ impl Cluster {
                 Outcome::Ok(_) => client.close().await,
                 Outcome::Fail { error } | Outcome::Info { error } => {
                     let address = &self.addresses[node];
-                    return Err(format!("a read through {name} ({address}) ended with {error}"));
+                    let log = match self.system.description.client {
+                        ClientKind::Program(_) => " (the client's standard error is in clients.log)",
+                        ClientKind::Protocol { .. } => "",
+                    };
+                    return Err(format!("a read through {name} ({address}) ended with {error}{log}"));
                 }
             }
         }
