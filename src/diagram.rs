@@ -6,9 +6,9 @@ use labrys_harness::config::TestConfig;
 use labrys_harness::memory::half_of_the_memory_bytes;
 use labrys_history::{Event, EventKind, History, Process};
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
-use labrys_simulation::Simulated;
-use labrys_simulation::scenario::Interval;
-use labrys_simulation::trace::Trace;
+use labrys_simulator::Simulated;
+use labrys_simulator::scenario::Interval;
+use labrys_simulator::trace::Trace;
 
 use crate::commands::child_run::first_violation;
 use crate::commands::many_seeds::simulate_within;

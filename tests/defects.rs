@@ -17,7 +17,7 @@ const SEEDS: u64 = 3;
 
 /// The defects whose files have a campaign on real nodes, by name.
 fn with_campaign() -> Vec<String> {
-    let directory = root().join("tests/defects");
+    let directory = root().join("store/defects");
     let has_campaign = |file: &String| {
         let file: toml::Table = fs::read_to_string(directory.join(file)).unwrap().parse().unwrap();
         file.contains_key("real")

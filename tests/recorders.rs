@@ -10,7 +10,7 @@ use common::{finish, has, path_with_labrys, root};
 /// Runs a program in the directory of a recorder, with `labrys` in `PATH`.
 fn run(language: &str, program: &str, arguments: &str) {
     let mut command = Command::new(program);
-    command.args(arguments.split(' ')).current_dir(root().join("history/recorders").join(language));
+    command.args(arguments.split(' ')).current_dir(root().join("sdk").join(language));
     finish(command.env("PATH", path_with_labrys()).env("PYTHONDONTWRITEBYTECODE", "1")).expect_code(0);
 }
 

@@ -82,7 +82,7 @@ fn the_options_beside_the_report_repeat_each_of_many_seeds() {
 #[test]
 fn a_campaign_file_gives_the_same_run_to_every_command() {
     let directory = tempfile::tempdir().unwrap();
-    let file = root().join("harness/simulation/tests/schedules/unclean-election.toml");
+    let file = root().join("simulator/tests/schedules/unclean-election.toml");
     let history = |command: &str, file: &Path| {
         run(directory.path(), &format!("{command} {} --out runs", file.display())).expect_code(INVALID);
         latest(directory.path(), "history.jsonl")

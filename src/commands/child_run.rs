@@ -11,7 +11,7 @@ use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::{Inputs, RunDescription};
-use labrys_simulation::failure::Failure as Violation;
+use labrys_simulator::failure::Failure as Violation;
 use serde::{Deserialize, Serialize};
 
 use crate::pipeline::{GITHUB, from_here};

@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{NETNS, SIMULATOR};
 use labrys_seed::Seed;
-use labrys_simulation::defects::{DEFECTS, DefectFile};
+use labrys_simulator::defects::{DEFECTS, DefectFile};
 use serde_json::{Value, json};
 
 use crate::commands::at_least_one;

@@ -16,9 +16,9 @@ use labrys_checker::{Checker as _, inside_of};
 use labrys_harness::config::{Checks, SIMULATOR, TestConfig, TestOptions};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
-use labrys_simulation::defects::{DefectFile, seed_of};
-use labrys_simulation::failure::Failure as Violation;
-use labrys_simulation::shrink::simulate;
+use labrys_simulator::defects::{DefectFile, seed_of};
+use labrys_simulator::failure::Failure as Violation;
+use labrys_simulator::shrink::simulate;
 use serde::Serialize;
 use serde_json::json;
 
@@ -465,7 +465,7 @@ mod tests {
 
     #[test]
     fn about_a_third_of_the_defects_is_set_aside() {
-        let files = &*labrys_simulation::defects::DEFECTS;
+        let files = &*labrys_simulator::defects::DEFECTS;
         let count = files.iter().filter(|file| file.is_set_aside()).count();
         assert!((files.len() / 5..=files.len() / 2).contains(&count), "{count} of {}", files.len());
     }

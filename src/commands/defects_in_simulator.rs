@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
-use labrys_simulation::defects::{DefectFile, SearchBudget, SearchResult, search};
-use labrys_simulation::shrink::{Limits, Shrunk, shrink};
+use labrys_simulator::defects::{DefectFile, SearchBudget, SearchResult, search};
+use labrys_simulator::shrink::{Limits, Shrunk, shrink};
 use serde_json::{Value, json};
 
 use super::defects::{Arguments, conclude};

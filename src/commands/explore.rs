@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use labrys_history::History;
 use labrys_reports::lamport::{Window, svg};
-use labrys_simulation::explore::{Bounds, Defect, Explored, Found, explore};
+use labrys_simulator::explore::{Bounds, Defect, Explored, Found, explore};
 
 use crate::diagram::{self, Run};
 use crate::exit::{Failure, Outcome};

@@ -10,8 +10,8 @@ use labrys_harness::memory::half_of_the_memory_bytes;
 use labrys_harness::runner::is_usage;
 use labrys_history::write_json_lines;
 use labrys_seed::Seed;
-use labrys_simulation::failure::Failure as Violation;
-use labrys_simulation::{Simulated, run as simulate};
+use labrys_simulator::failure::Failure as Violation;
+use labrys_simulator::{Simulated, run as simulate};
 
 use super::child_run::{RunResult, violations};
 use super::in_parallel::in_parallel;

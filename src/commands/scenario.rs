@@ -7,8 +7,8 @@ use anyhow::Context;
 use labrys_checker::verdict::Validity;
 use labrys_history::write_json_lines;
 use labrys_reports::lamport::{Window, svg};
-use labrys_simulation::Simulated;
-use labrys_simulation::scenario::{Reported, SCENARIOS, Scenario, ScenarioRun};
+use labrys_simulator::Simulated;
+use labrys_simulator::scenario::{Reported, SCENARIOS, Scenario, ScenarioRun};
 use serde_json::json;
 
 use super::explore;

@@ -8,8 +8,8 @@ use labrys_harness::config::{SIMULATOR, TestConfig, TestOptions};
 use labrys_harness::faults::planned;
 use labrys_history::{Process, ReadOptions, read_history};
 use labrys_nemesis::FaultList;
-use labrys_simulation::failure::Failure as Violation;
-use labrys_simulation::shrink::{Limits, Shrunk, Size, reproductions, shrink};
+use labrys_simulator::failure::Failure as Violation;
+use labrys_simulator::shrink::{Limits, Shrunk, Size, reproductions, shrink};
 use labrys_systems::reference_store;
 use serde_json::{Value, json};
 

@@ -15,7 +15,7 @@ use labrys_history::write_json_lines;
 use labrys_nemesis::ScheduleWriter;
 use labrys_reports::ci::Suite;
 use labrys_seed::Seed;
-use labrys_simulation::{Ended, Simulated};
+use labrys_simulator::{Ended, Simulated};
 use serde_json::{Value, json};
 
 use super::at_least_one;

@@ -1,10 +1,10 @@
-//! Makes the enum `Defect` of the files in `tests/defects/`: a variant for each, with the file's name. Its first line says what is wrong.
+//! Makes the enum `Defect` of the files in `store/defects/`: a variant for each, with the file's name. Its first line says what is wrong.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-const DIRECTORY: &str = "../../tests/defects";
+const DIRECTORY: &str = "../defects";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={DIRECTORY}");

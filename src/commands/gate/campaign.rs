@@ -8,8 +8,8 @@ use std::time::Duration;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{SIMULATOR, TestOptions};
 use labrys_seed::Seed;
-use labrys_simulation::defects::seed_of;
-use labrys_simulation::failure::Failure as Violation;
+use labrys_simulator::defects::seed_of;
+use labrys_simulator::failure::Failure as Violation;
 
 use super::findings::signature;
 use super::queue::QueuedRun;

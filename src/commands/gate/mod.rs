@@ -17,7 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, anyhow};
 use labrys_checker::verdict::Validity;
-use labrys_simulation::failure::Failure as Violation;
+use labrys_simulator::failure::Failure as Violation;
 use serde::Serialize;
 
 use self::campaign::{Campaign, Plan};

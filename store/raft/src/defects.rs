@@ -1,6 +1,6 @@
 //! Named bugs that can be switched on, so that a tester can be tested.
 //!
-//! Each is one `if defects.has(…)` at the very place where the correct line stands, and a file in `tests/defects/`, which says what is wrong,
+//! Each is one `if defects.has(…)` at the very place where the correct line stands, and a file in `store/defects/`, which says what is wrong,
 //! where that comes from, and what exposes it.
 
 use std::fmt;
@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-// `build.rs` makes this of `tests/defects/`: `enum Defect`, `Defect::ALL` and `TEXTS`.
+// `build.rs` makes this of `store/defects/`: `enum Defect`, `Defect::ALL` and `TEXTS`.
 include!(concat!(env!("OUT_DIR"), "/defects.rs"));
 
 impl Defect {

@@ -11,7 +11,7 @@ use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{Concurrency, SIMULATOR, TestConfig, TestOptions};
 use labrys_seed::Seed;
-use labrys_simulation::run as simulate;
+use labrys_simulator::run as simulate;
 use serde::{Deserialize, Serialize};
 
 use crate::jobs;

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_seed::Seed;
-use labrys_simulation::defects::{DefectFile, seed_of};
-use labrys_simulation::failure::Failure;
-use labrys_simulation::shrink::{Limits, Shrunk, shrink, simulate};
+use labrys_simulator::defects::{DefectFile, seed_of};
+use labrys_simulator::failure::Failure;
+use labrys_simulator::shrink::{Limits, Shrunk, shrink, simulate};
 
 use crate::bytes;
 

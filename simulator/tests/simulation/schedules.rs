@@ -2,15 +2,15 @@
 //!
 //! A run is a function of its file and of the code: when the simulator or the store changes, other things may happen at the same times,
 //! and a file may have to be found again:
-//! `labrys defects --testbed sim --only NAME --no-correct-store --schedules harness/simulation/tests/schedules`.
+//! `labrys defects --testbed sim --only NAME --no-correct-store --schedules simulator/tests/schedules`.
 
 use std::path::{Path, PathBuf};
 
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::TestOptions;
 use labrys_seed::Seed;
-use labrys_simulation::failure::Failure;
-use labrys_simulation::shrink::simulate;
+use labrys_simulator::failure::Failure;
+use labrys_simulator::shrink::simulate;
 
 /// No file has more faults than these.
 const MOST_STEPS: usize = 12;

@@ -1,4 +1,4 @@
-//! The defects of the reference store, a file each: `tests/defects/NAME.toml` says what exposes one, with the smallest campaign on real nodes
+//! The defects of the reference store, a file each: `store/defects/NAME.toml` says what exposes one, with the smallest campaign on real nodes
 //! and the smallest one in the simulator, or why there is none.
 //!
 //! [`search`] runs the simulated campaign with seed after seed. The harness is good if that finds each defect, and nothing on the correct store.
@@ -17,7 +17,7 @@ use serde::Deserialize;
 use crate::failure::Failure;
 use crate::shrink::simulate;
 
-static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../tests/defects");
+static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../store/defects");
 
 /// Options of all simulated campaigns that do not set them.
 const USUAL: &str = "testbed = \"sim\"\nrate = 100.0\ntime-limit = \"10s\"\nnemesis-interval = \"1s\"";
@@ -55,7 +55,7 @@ impl DefectFile {
     fn read(defect: Defect) -> Result<DefectFile, ConfigError> {
         let name = format!("{}.toml", defect.name());
         let text = FILES.get_file(&name).and_then(|file| file.contents_utf8()).unwrap_or_default();
-        let path = Path::new("tests/defects").join(name);
+        let path = Path::new("store/defects").join(name);
         let written = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path, source: Box::new(source) })?;
         Ok(DefectFile { defect, written })

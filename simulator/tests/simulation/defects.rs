@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrys_seed::Seed;
-use labrys_simulation::defects::{DEFECTS, DefectFile, SearchBudget, search};
+use labrys_simulator::defects::{DEFECTS, DefectFile, SearchBudget, search};
 
 /// Of each kind of fault, oracle and trial one that is found soon.
 const QUICK: &[&str] = &[

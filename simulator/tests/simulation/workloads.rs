@@ -1,8 +1,8 @@
 //! Leases, sessions, watches and transactions, from the workload to the verdict: a few short runs of the correct store, and of one with each defect.
 
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
-use labrys_simulation::failure::Failure;
-use labrys_simulation::shrink::simulate;
+use labrys_simulator::failure::Failure;
+use labrys_simulator::shrink::simulate;
 
 use crate::config;
 

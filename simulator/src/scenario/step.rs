@@ -118,7 +118,7 @@ impl Step {
             ["settle"] => Step::Settle,
             _ => {
                 return Err(format!(
-                    "`{line}` is not a step; harness/simulation/src/scenario/step.rs has the table of them"
+                    "`{line}` is not a step; simulator/src/scenario/step.rs has the table of them"
                 ));
             }
         })

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use labrys_simulation::explore::{Bounds, Defect, Defects, Explored, explore};
+use labrys_simulator::explore::{Bounds, Defect, Defects, Explored, explore};
 
 fn bounds(nodes: usize, highest_term: u64, restarts: u8) -> Bounds {
     Bounds { nodes, highest_term, restarts, ..Bounds::default() }
@@ -41,7 +41,7 @@ fn grouped(number: usize) -> String {
 }
 
 fn documentation() -> String {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/scenarios.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/scenarios.md");
     fs::read_to_string(file).expect("docs/scenarios.md")
 }
 

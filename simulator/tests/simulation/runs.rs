@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use labrys_checker::Budget;
 use labrys_checker::verdict::Validity;
 use labrys_nemesis::Family;
-use labrys_simulation::oracles::Property;
-use labrys_simulation::{Ended, Simulated, run};
+use labrys_simulator::oracles::Property;
+use labrys_simulator::{Ended, Simulated, run};
 
 use crate::{bytes, config};
 

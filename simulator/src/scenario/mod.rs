@@ -1,7 +1,7 @@
 //! Scenarios: what papers tell in prose, step by step in the simulated world, with the verdict that is expected of the clean store
 //! and of a broken one.
 //!
-//! A scenario is a file (`harness/simulation/scenarios/NAME.toml`): two paragraphs that explain it, options of a test, a script of exact steps
+//! A scenario is a file (`simulator/scenarios/NAME.toml`): two paragraphs that explain it, options of a test, a script of exact steps
 //! (`step`), and what is expected. Everything takes a fixed time (a message a millisecond), and elections happen only where the
 //! script says so: unless a file says otherwise, election timeouts are 10 s, there is no pre-vote and no check-quorum, as in
 //! section 5 of the Raft paper, and `elect n2` lets n2's clock jump over its timeout. So nothing in a scenario hangs on luck. The

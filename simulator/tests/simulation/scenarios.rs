@@ -1,7 +1,7 @@
 //! Every scenario ends as its file says, on the clean store and with each of its defects.
 
 use labrys_checker::verdict::Validity;
-use labrys_simulation::scenario::{SCENARIOS, Scenario, ScenarioRun};
+use labrys_simulator::scenario::{SCENARIOS, Scenario, ScenarioRun};
 
 use crate::bytes;
 
@@ -10,7 +10,7 @@ fn all() -> impl Iterator<Item = Scenario> {
 }
 
 fn in_words(scenario_run: &ScenarioRun) -> String {
-    let step = |step: &labrys_simulation::scenario::Reported| {
+    let step = |step: &labrys_simulator::scenario::Reported| {
         format!("{:10.3} ms  {}  {}", step.at_ns as f64 / 1e6, step.step, step.happened)
     };
     let steps: Vec<String> = scenario_run.steps.iter().map(step).collect();

@@ -13,7 +13,7 @@ use std::path::Path;
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_history::write_json_lines;
 use labrys_seed::Seed;
-use labrys_simulation::Simulated;
+use labrys_simulator::Simulated;
 
 /// The run that these options describe.
 fn config(toml: &str, seed: u64) -> TestConfig {

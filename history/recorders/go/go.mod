@@ -1,3 +1,0 @@
-module github.com/labrys-rs/labrys/history/recorders/go
-
-go 1.18

@@ -1,0 +1,3 @@
+module github.com/labrys-rs/labrys/sdk/go
+
+go 1.18
