@@ -139,9 +139,14 @@ fn main() -> ExitCode {
                 eprintln!("labrys: {file} is not a command. To check a history, run `labrys check {file}`");
                 return ExitCode::from(exit::USAGE);
             }
+            if error.use_stderr() {
+                // Not `error.print()`: the message quotes arguments, which may be untrusted file names or contain passwords.
+                eprint!("{}", error.render());
+                return ExitCode::from(exit::USAGE);
+            }
             // Help and version are not errors; clap prints them to standard output.
             let _ = error.print();
-            return ExitCode::from(if error.use_stderr() { exit::USAGE } else { 0 });
+            return ExitCode::SUCCESS;
         }
     };
     // A panic has printed its message. The exit code must not be that of a verdict.

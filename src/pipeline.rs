@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use labrys_checker::verdict::Validity;
 use labrys_reports::ci::{Suite, annotations, junit, markdown, sarif};
+use labrys_sanitize::secrets::mask;
 use tempfile::NamedTempFile;
 
 use crate::exit::{self, Failure, Outcome};
-use crate::output::write_file;
+use crate::output::{print_unsanitized, write_file};
 
 /// The variable that is `true` in the jobs of GitHub Actions.
 pub const GITHUB: &str = "GITHUB_ACTIONS";
@@ -99,7 +100,7 @@ impl<'a> Pipeline<'a> {
         let formats: [(&Option<PathBuf>, fn(&[Suite]) -> String); 3] =
             [(&self.files.junit, junit), (&self.files.sarif, sarif), (&self.files.markdown, markdown)];
         let failures = formats.into_iter().filter_map(|(file, text)| {
-            let written = write_file(file.as_deref()?, text(&self.suites));
+            let written = write_file(file.as_deref()?, mask(&text(&self.suites)));
             written.err().map(|error| exit::in_words(&error))
         });
         let failures: Vec<String> = failures.collect();
@@ -112,10 +113,10 @@ impl<'a> Pipeline<'a> {
 
     /// GitHub reads annotations from both outputs. Standard output belongs to `--json`.
     fn show_on_github(&self) {
-        eprint!("{}", annotations(&self.suites));
+        print_unsanitized(&mask(&annotations(&self.suites)));
         let Some(summary) = std::env::var_os(GITHUB_SUMMARY).map(PathBuf::from) else { return };
         let file = OpenOptions::new().append(true).create(true).open(&summary);
-        let written = file.and_then(|mut file| file.write_all(markdown(&self.suites).as_bytes()));
+        let written = file.and_then(|mut file| file.write_all(mask(&markdown(&self.suites)).as_bytes()));
         if let Err(error) = written {
             // No option asked for the summary, so this does not change the exit code.
             eprintln!("labrys: warning: {GITHUB_SUMMARY}: {}: {error}", summary.display());

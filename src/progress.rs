@@ -41,7 +41,7 @@ pub async fn show(mut updates: watch::Receiver<Progress>) {
             _ = ticker.tick() => {
                 let now = updates.borrow().clone();
                 if terminal {
-                    bar.set_message(now.to_string());
+                    bar.set_message(crate::output::sanitized(&now.to_string()));
                     bar.tick();
                 } else if now.phase == Phase::Running {
                     eprintln!("{now}");

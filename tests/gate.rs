@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use common::{ENVIRONMENT, INVALID, Process, eventually, finish, free_port, labrys, print_skipped, run};
 use labrys_seed::Seed;
 use serde_json::Value;
+use tokio_stream::StreamExt as _;
 
 /// Two campaigns that differ in a defect, which each of their runs shows.
 const GATE: &str = r#"
@@ -203,4 +204,45 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let whole = gate(directory, INVALID, "--out whole");
     assert_eq!(whole["campaigns"]["correct"]["valid"], 100, "{whole}");
     assert_eq!(results_in(&directory.join("queued")), results_in(&directory.join("whole")), "{seed:?}");
+}
+
+#[test]
+fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
+    let Some(program) = nats_server() else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let port = free_port();
+    let _server = start_nats(&program, directory, port);
+    let queue = format!("--queue nats://127.0.0.1:{port}");
+    let (worker_log, submit_log) = (directory.join("worker.log"), directory.join("submit.log"));
+    fs::write(directory.join("small.toml"), "testbed = 'sim'\ntime-limit = '2s'\nnemesis = ['none']").unwrap();
+    let mut submit = start(directory, &format!("submit small.toml --seeds 1 {queue}"), &submit_log);
+
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let server = async_nats::jetstream::new(async_nats::connect(format!("127.0.0.1:{port}")).await.unwrap());
+        let gate = tokio::task::block_in_place(|| {
+            eventually(60, "the gate waits for results", || {
+                let find = async { server.get_stream("labrys").await.ok()?.consumer_names().next().await?.ok() };
+                tokio::runtime::Handle::current().block_on(find).ok_or("no consumer yet")
+            })
+        });
+        for (kind, payload) in [
+            ("run", "not JSON"),
+            ("run", r#"{"campaign": "../../escaped", "seed": 1, "options": "testbed = 'sim'"}"#),
+            ("result", "{"),
+            ("result", r#"{"campaign": "other", "run": {"seed": 1, "validity": "valid"}}"#),
+        ] {
+            server.publish(format!("labrys.{gate}.{kind}"), payload.into()).await.unwrap().await.unwrap();
+        }
+    });
+    let mut worker = start(directory, &format!("worker {queue} --out a/b"), &worker_log);
+    for log in [&worker_log, &submit_log] {
+        eventually(60, "two messages are set aside", || {
+            let text = fs::read_to_string(log).unwrap();
+            if text.matches("set aside a malformed message (moved to").count() == 2 { Ok(()) } else { Err(text) }
+        });
+    }
+    let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));
+    assert_eq!(status.code(), Some(0), "{}", fs::read_to_string(&submit_log).unwrap());
+    assert!(worker.0.try_wait().unwrap().is_none() && !directory.join("escaped").exists());
 }

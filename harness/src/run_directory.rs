@@ -12,7 +12,6 @@ use labrys_checker::verdict::Verdict;
 use labrys_seed::Seed;
 
 use crate::config::{TestConfig, TestOptions};
-use crate::process::write_atomically;
 
 const GIVE_ONE: &str = "Give a run directory, e.g. labrys-runs/latest";
 
@@ -65,7 +64,8 @@ impl RunDirectory {
     /// Makes a new one under `out` and lets `out/latest` point to it. Two runs that start in the same second get two.
     pub fn create(out: &Path, name: &str, started: SystemTime, seed: Seed) -> Result<RunDirectory> {
         let parent = out.join(name);
-        std::fs::create_dir_all(&parent).with_context(|| parent.display().to_string())?;
+        labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg)?;
+        labrys_sanitize::fs::create_dir(&parent).with_context(|| parent.display().to_string())?;
         // `latest` and what the nemesis is told must not depend on who reads them from where.
         let out = std::fs::canonicalize(out).with_context(|| out.display().to_string())?;
         let started = humantime::format_rfc3339_seconds(started).to_string().replace(['-', ':'], "");
@@ -149,7 +149,7 @@ impl RunDirectory {
 }
 
 fn write_whole(path: &Path, content: &[u8]) -> Result<()> {
-    write_atomically(path, content).with_context(|| path.display().to_string())
+    labrys_sanitize::fs::write(path, content).with_context(|| path.display().to_string())
 }
 
 /// Lets `out/latest` point to `target`, which is relative to `out`; a link is replaced in one step, for two runs may end up

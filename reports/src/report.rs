@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use labrys_sanitize::fs;
 use thiserror::Error;
 
 use crate::facts::Facts;
@@ -63,7 +64,7 @@ pub fn render(inputs: &Inputs<'_>) -> Result<Rendered, ReportError> {
 pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportError> {
     let rendered = render(inputs)?;
     let failed = |path: &Path, source| ReportError::Write { path: path.to_owned(), source };
-    std::fs::create_dir_all(directory).map_err(|source| failed(directory, source))?;
+    fs::create_dir(directory).map_err(|source| failed(directory, source))?;
     let files = [
         ("index.html", Some(&rendered.index_html)),
         ("timeline.svg", Some(&rendered.timeline_svg)),
@@ -74,7 +75,7 @@ pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportErr
     for (name, content) in files {
         let path = directory.join(name);
         let written = match content {
-            Some(content) => std::fs::write(&path, content),
+            Some(content) => fs::write(&path, content),
             // Of an earlier report.
             None if path.exists() => std::fs::remove_file(&path),
             None => Ok(()),

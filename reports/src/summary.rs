@@ -75,23 +75,32 @@ pub fn word(validity: Validity) -> &'static str {
 #[derive(Clone, Copy)]
 struct Paint(Colour);
 
+const BOLD: &str = "\u{1b}[1m";
+const GREEN: &str = "\u{1b}[1;32m";
+const YELLOW: &str = "\u{1b}[1;33m";
+const RED: &str = "\u{1b}[1;31m";
+const RESET: &str = "\u{1b}[0m";
+
+/// All escape sequences that a summary with [`Colour::Ansi`] can contain.
+pub const STYLES: [&str; 5] = [BOLD, GREEN, YELLOW, RED, RESET];
+
 impl Paint {
-    fn with(self, code: &str, text: &str) -> String {
+    fn with(self, style: &str, text: &str) -> String {
         match self.0 {
-            Colour::Ansi => format!("\u{1b}[{code}m{text}\u{1b}[0m"),
-            Colour::Never => text.to_owned(),
+            Colour::Ansi => format!("{style}{}{RESET}", clean(text)),
+            Colour::Never => clean(text),
         }
     }
 
     fn bold(self, text: &str) -> String {
-        self.with("1", text)
+        self.with(BOLD, text)
     }
 
     fn validity(self, validity: Validity, text: &str) -> String {
         match validity {
-            Validity::Valid => self.with("1;32", text),
-            Validity::Unknown => self.with("1;33", text),
-            Validity::Invalid => self.with("1;31", text),
+            Validity::Valid => self.with(GREEN, text),
+            Validity::Unknown => self.with(YELLOW, text),
+            Validity::Invalid => self.with(RED, text),
         }
     }
 }

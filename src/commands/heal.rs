@@ -1,13 +1,14 @@
 //! `labrys heal`: undoes the faults that an interrupted run left behind. Idempotent.
 
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
-
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig, heal_machines};
 use labrys_nemesis::{JournalState, read_journal, remove_control_groups};
+use labrys_sanitize::text;
 
 use crate::exit::{Failure, Outcome};
 
@@ -21,9 +22,10 @@ Examples:
   labrys heal --end labrys-runs/latest     stop the run first if it is still running
 
 After a run on this machine there is usually nothing to undo: its faults ended with its namespaces. After a run on other machines \
-(--testbed ssh) the command undoes the faults there, stops the remaining processes, and reports what is left on each machine.
+(--testbed ssh) the command undoes the faults there, stops the remaining processes, and reports what is left on each machine. \
+If another user or machine wrote the run, the command lists its hosts and asks before it connects.
 
-Exit codes: 0 nothing is left, 254 wrong usage or not a run directory, 255 the run is still running, or something is left.";
+Exit codes: 0 nothing is left, 254 wrong usage, not a run directory, or hosts not confirmed, 255 the run is still running, or something is left.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -34,6 +36,9 @@ pub struct Arguments {
     /// Stop the run if it is still running
     #[arg(long)]
     end: bool,
+    /// Connect to the hosts of a run that was written elsewhere, without asking
+    #[arg(long)]
+    yes: bool,
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
@@ -51,13 +56,20 @@ pub fn run(arguments: &Arguments) -> Outcome {
     if let Some(machines) = run.testbed.get("ssh") {
         let machines: SshTestbedConfig = serde_json::from_value(machines.clone())
             .with_context(|| format!("{}: the description of the machines", journal.display()))?;
+        let signature = run.testbed["signature"].as_str().unwrap_or_default();
+        if !machines.is_signed_here(signature) {
+            confirm_hosts(&machines, arguments.yes)?;
+        }
         return heal_all(&machines, arguments.end);
     }
     let testbed: NetnsTestbedConfig = serde_json::from_value(run.testbed.clone())
         .with_context(|| format!("{}: the description of the testbed", journal.display()))?;
     let liveness = testbed.identity.liveness()?;
     let Liveness::Alive { init, .. } = liveness else {
-        take_away_groups(&state)?;
+        // Control groups do not survive a reboot, and a journal from another machine must not name directories to remove here.
+        if testbed.identity.is_of_this_boot() {
+            take_away_groups(&state)?;
+        }
         println!("{}", nothing_to_undo(state.outstanding.len()));
         return Ok(0);
     };
@@ -72,6 +84,36 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let code = end(&testbed)?;
     take_away_groups(&state)?;
     Ok(code)
+}
+
+/// Lists the hosts of a foreign journal, and fails unless the user agrees to connect to them.
+fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Failure> {
+    let inventory = &config.inventory;
+    eprintln!("This machine did not write the run's journal. Healing uploads Labrys to these hosts and runs it there:");
+    for machine in &inventory.machines {
+        let user = machine.user.as_ref().or(inventory.user.as_ref());
+        let details = [
+            user.map(|user| format!("user {user}")),
+            machine.port.or(inventory.port).map(|port| format!("port {port}")),
+            machine.key.as_ref().or(inventory.key.as_ref()).map(|key| format!("key {}", key.display())),
+            (machine.sudo.or(inventory.sudo) == Some(true)).then(|| "with sudo".to_owned()),
+        ];
+        let host = machine.ssh_address.as_ref().unwrap_or(&machine.address);
+        let details: String = details.iter().flatten().map(|detail| format!(", {detail}")).collect();
+        eprintln!("  {}", text::line(format!("{}: {host}{details}", machine.name)));
+    }
+    if is_confirmed {
+        return Ok(());
+    }
+    let mut answer = String::new();
+    if io::stdin().is_terminal() {
+        eprint!("Connect? [y/N] ");
+        io::stdin().read_line(&mut answer)?;
+    }
+    if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        return Ok(());
+    }
+    Err(Failure::usage(anyhow!("did not connect. If these hosts are yours, repeat the command with --yes")))
 }
 
 /// Removes the control groups of the run. They do not end with its namespaces if root started the run and it was killed.

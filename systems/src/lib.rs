@@ -85,6 +85,7 @@ fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), Conf
         let problem = format!("`{}` has no versions to choose from. Remove `@{version}`", system.name);
         return Err(invalid("--system", problem));
     };
+    labrys_sanitize::fs::check_name(version).map_err(|problem| invalid("--system", problem))?;
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
     let cache = std::env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)

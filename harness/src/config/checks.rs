@@ -18,9 +18,7 @@ pub(super) const LARGEST_SEED: u64 = i64::MAX as u64;
 
 impl TestConfig {
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        check(!self.name.is_empty() && !self.name.contains(['/', '\0']), "--name", || {
-            format!("`{}` cannot be the name of a directory", self.name)
-        })?;
+        labrys_sanitize::fs::check_name(&self.name).map_err(|problem| invalid("--name", problem))?;
         check((1..=MOST_NODES).contains(&self.nodes), "--nodes", || {
             format!("{} is not between 1 and {MOST_NODES}", self.nodes)
         })?;

@@ -139,6 +139,13 @@ macro_rules! options {
 
             /// The complete configuration, checked. `fresh_seed` is used if none was given. Nothing is drawn here: [`swarm::drawn`] comes before.
             pub fn resolve(self, fresh_seed: Seed) -> Result<TestConfig, ConfigError> {
+                let config = self.with_defaults(fresh_seed);
+                config.validate()?;
+                Ok(config)
+            }
+
+            /// Fills in the defaults without validating the result. Validation depends on the environment, e.g. on the working directory.
+            fn with_defaults(self, fresh_seed: Seed) -> TestConfig {
                 let key_count_was_given = self.key_count.is_some();
                 let nodes_was_given = self.nodes.is_some();
                 let consistency_was_given = self.consistency.is_some();
@@ -163,8 +170,7 @@ macro_rules! options {
                 let interval = config.longest_interval();
                 config.fault_free = fault_free.unwrap_or(interval);
                 config.fault_free_every = fault_free_every.unwrap_or(interval.saturating_mul(6));
-                config.validate()?;
-                Ok(config)
+                config
             }
         }
     };
@@ -355,8 +361,7 @@ fn joined(first: Option<Vec<String>>, second: Option<Vec<String>>) -> Option<Vec
 impl TestConfig {
     /// The configuration of a test without options; its seed has no meaning.
     pub fn defaults() -> TestConfig {
-        let resolved = TestOptions::default().resolve(Seed(0));
-        resolved.unwrap_or_else(|error| unreachable!("the defaults make sense: {error}"))
+        TestOptions::default().with_defaults(Seed(0))
     }
 
     /// The interval by which fault-free periods are measured.

@@ -86,6 +86,11 @@ impl TestbedIdentity {
         Ok(init.map_or(Liveness::Gone, |init| Liveness::Alive { init, others }))
     }
 
+    /// Returns whether the testbed was created on this machine since its last boot.
+    pub fn is_of_this_boot(&self) -> bool {
+        boot_id().is_ok_and(|id| id == self.boot_id)
+    }
+
     /// Ends the testbed by killing its init, if it exists; may be called any number of times. Returns whether it did exist.
     pub fn end(&self) -> std::io::Result<bool> {
         let Liveness::Alive { init, .. } = self.liveness()? else { return Ok(false) };

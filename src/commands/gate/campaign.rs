@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context, anyhow};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{SIMULATOR, TestOptions};
 use labrys_seed::Seed;
@@ -57,8 +58,12 @@ pub struct Campaign<'a> {
 
 impl<'a> Campaign<'a> {
     pub fn new(name: String, options: TestOptions, plan: &'a Plan) -> Result<Campaign<'a>, Failure> {
+        // The name may come from a queue message.
+        labrys_sanitize::fs::check_name(&name).map_err(|problem| Failure::usage(anyhow!(problem)))?;
         let share = plan.runs.map_or(Ok(u64::MAX), |runs| plan.shard.share_of(runs))?;
         let campaign = Campaign { name, spent: Duration::ZERO, options, plan, share, begun: 0, errors: 0 };
+        let directory = campaign.directory();
+        labrys_sanitize::fs::create_dir(&directory).with_context(|| directory.display().to_string())?;
         write_file(&campaign.file(), campaign.options.to_toml())?;
         Ok(campaign)
     }

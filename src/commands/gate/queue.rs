@@ -1,26 +1,27 @@
 //! Runs for workers on other machines, and their results, in a stream of NATS JetStream.
 //!
 //! The server delivers each run to one worker, which confirms every few seconds that it still runs. Without that, another worker gets the run.
-//! So a run can be performed twice, but none is lost.
+//! So a run can be performed twice, but none is lost. A malformed message is reported and moved to `labrys.GATE.rejected`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{anyhow, bail};
 use async_nats::jetstream::consumer::{PullConsumer, pull};
 use async_nats::jetstream::context::ConsumerInfoErrorKind;
 use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{self, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, AckKind, Message};
 use async_nats::{ConnectOptions, ServerAddr};
+use labrys_sanitize::{fs, text};
 use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep, timeout};
 use tokio_stream::StreamExt;
 
 use crate::commands::child_run::RunResult;
 
-/// Name of the stream. Its subjects are `labrys.GATE.run` and `labrys.GATE.result`.
+/// Name of the stream. Its subjects are `labrys.GATE.run`, `labrys.GATE.result` and `labrys.GATE.rejected`.
 const STREAM: &str = "labrys";
 /// The consumer that all workers have in common, so that each run is delivered to one of them.
 const WORKERS: &str = "workers";
@@ -84,7 +85,7 @@ pub async fn perform(
     let all = async {
         tokio::try_join!(
             queue.store_runs(&gate, runs),
-            queue.collect(&gate, &consumer, runs.len(), &mut results, on_result)
+            queue.collect(&gate, &consumer, runs, &mut results, on_result)
         )
     };
     let ended = timeout(budget, all).await;
@@ -104,11 +105,18 @@ pub async fn serve(
     let queue = Queue::open(server).await?;
     loop {
         let Some(message) = until_answered(|| queue.next_run()).await else { continue };
-        let gate = message.subject.split('.').nth(1).unwrap_or_default();
+        let run = match parse_run(&message.payload) {
+            Ok(run) => run,
+            Err(problem) => {
+                queue.reject(&message, &problem).await;
+                continue;
+            }
+        };
+        let gate = gate_of(&message);
         if queue.is_awaited(gate).await {
-            let run: QueuedRun = serde_json::from_slice(&message.payload)
-                .context("unknown message in the queue. Use the same version of Labrys on all machines")?;
-            let result = performed(&message, &run, perform.clone()).await?;
+            let mut result = performed(&message, &run, perform.clone()).await;
+            // An error can quote the whole message, and the server would refuse a result above its size limit forever.
+            result.error = result.error.map(|error| text::line(error.replace('\n', " ")));
             let line = format!("{} seed {}: {}", run.campaign, run.seed, result.in_words());
             let result = as_message(&QueuedResult { campaign: run.campaign, run: result })?;
             let subject = format!("{STREAM}.{gate}.result");
@@ -125,25 +133,41 @@ pub async fn serve(
     }
 }
 
+fn gate_of(message: &Message) -> &str {
+    message.subject.split('.').nth(1).unwrap_or_default()
+}
+
+fn parse_run(payload: &[u8]) -> Result<QueuedRun, String> {
+    let run: QueuedRun = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+    fs::check_name(&run.campaign)?;
+    Ok(run)
+}
+
+/// Parses a result, which must belong to one of the `expected` campaigns and seeds.
+fn parse_result(payload: &[u8], expected: &BTreeSet<(&str, u64)>) -> Result<QueuedResult, String> {
+    let result: QueuedResult = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
+    if !expected.contains(&(result.campaign.as_str(), result.run.seed)) {
+        return Err(format!("this gate has no run `{}` with seed {}", result.campaign, result.run.seed));
+    }
+    Ok(result)
+}
+
 /// Performs a run on another thread, and confirms in that time that it still runs.
 async fn performed(
     message: &Message,
     run: &QueuedRun,
     perform: impl Fn(&QueuedRun) -> RunResult + Send + 'static,
-) -> anyhow::Result<RunResult> {
+) -> RunResult {
     let (seed, run) = (run.seed, run.clone());
-    if message.info().map_err(anyhow::Error::from_boxed)?.delivered > MOST_WORKERS {
-        return Ok(RunResult::failed(
-            seed,
-            &anyhow!("{MOST_WORKERS} workers have begun it, and none has ended it"),
-        ));
+    if message.info().is_ok_and(|info| info.delivered > MOST_WORKERS) {
+        return RunResult::failed(seed, &anyhow!("{MOST_WORKERS} workers have begun it, and none has ended it"));
     }
     let mut running = tokio::task::spawn_blocking(move || perform(&run));
     let mut confirmations = interval(CONFIRMED_WITHIN / 4);
     loop {
         tokio::select! {
             ended = &mut running => {
-                return Ok(ended.unwrap_or_else(|panic| RunResult::failed(seed, &panic.into())));
+                return ended.unwrap_or_else(|panic| RunResult::failed(seed, &panic.into()));
             }
             _ = confirmations.tick() => {
                 // The next one follows soon.
@@ -207,17 +231,32 @@ impl Queue {
         Ok(())
     }
 
-    /// Adds results until there are `count`.
+    /// Reports a malformed message and takes it out of circulation. A copy stays on the server for inspection.
+    async fn reject(&self, message: &Message, problem: &str) {
+        let subject = format!("{STREAM}.{}.rejected", gate_of(message));
+        let copied = self.store(&subject, PublishMessage::build().payload(message.payload.clone())).await;
+        let copy = copied.map_or_else(|error| format!("not kept: {error}"), |()| format!("moved to {subject}"));
+        eprintln!(
+            "labrys: warning: set aside a malformed message ({}): {}. Check that all machines run the same version of Labrys",
+            text::line(copy),
+            text::line(problem)
+        );
+        // If the acknowledgement is lost, the message is delivered and rejected again.
+        let _ = message.ack().await;
+    }
+
+    /// Adds results until each of `runs` has one.
     async fn collect(
         &self,
         gate: &str,
         consumer: &PullConsumer,
-        count: usize,
+        runs: &[QueuedRun],
         results: &mut QueuedResults,
         mut on_result: impl FnMut(&QueuedResults),
     ) -> anyhow::Result<()> {
         let mut messages = consumer.messages().await?;
-        while results.len() < count {
+        let expected: BTreeSet<_> = runs.iter().map(|run| (run.campaign.as_str(), run.seed)).collect();
+        while results.len() < expected.len() {
             let message = match messages.next().await {
                 Some(Ok(message)) => message,
                 next => {
@@ -230,7 +269,13 @@ impl Queue {
                     );
                 }
             };
-            let QueuedResult { campaign, run } = serde_json::from_slice(&message.payload)?;
+            let QueuedResult { campaign, run } = match parse_result(&message.payload, &expected) {
+                Ok(result) => result,
+                Err(problem) => {
+                    self.reject(&message, &problem).await;
+                    continue;
+                }
+            };
             message.ack().await.map_err(anyhow::Error::from_boxed)?;
             let known = results.entry((campaign, run.seed)).or_insert_with(|| run.clone());
             // Of two results of a run, the worse counts, as for `labrys merge`.

@@ -12,6 +12,8 @@ use super::findings::{Day, Findings};
 use crate::commands::child_run::RunResult;
 
 pub const FILE: &str = "gate.json";
+/// Largest number of shards in a file. Merging lists every missing shard, so this bounds its time and memory.
+const MAX_SHARDS: u64 = 100_000;
 
 /// The runs of a gate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -71,6 +73,12 @@ impl Results {
             Self::SCHEMA
         );
         let mut results: Results = serde_json::from_slice(&text).with_context(in_file)?;
+        ensure!(
+            results.shard_count <= MAX_SHARDS,
+            "{}: {} shards cannot be merged, only {MAX_SHARDS}",
+            path.display(),
+            results.shard_count
+        );
         let directory = fs::canonicalize(directory).with_context(in_file)?;
         for path in results.paths() {
             *path = directory.join(&*path);

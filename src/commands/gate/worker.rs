@@ -19,7 +19,7 @@ Examples:
 A worker executes one run at a time, until it is stopped. Then another worker repeats its last run. For simulated runs, start a worker for each \
 core. Paths in a campaign, e.g. that of `system`, are relative to the working directory of the worker.
 
-Exit codes: 254 wrong usage, 255 the queue or a message in it cannot be used.";
+Exit codes: 254 wrong usage, 255 the queue cannot be used.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]

@@ -14,6 +14,7 @@ mod command;
 mod inventory;
 mod programs;
 mod sent;
+mod signature;
 mod transport;
 
 use std::collections::BTreeMap;
@@ -154,7 +155,7 @@ impl SshTestbed {
 
     /// The agents as one nemesis, with its journal at `journal`.
     pub fn agents(&self, run_tag: &RunTag, journal: &Path) -> Result<Agents, labrys_nemesis::JournalError> {
-        let testbed = serde_json::json!({ "ssh": self.config });
+        let testbed = serde_json::json!({ "ssh": self.config, "signature": self.config.sign() });
         Agents::new(self.hosts.iter().cloned(), run_tag, journal, &testbed)
     }
 

@@ -1,0 +1,9 @@
+//! Safe output. `SECURITY.md` describes the threat model.
+//!
+//! - [`text`] makes untrusted text safe to display.
+//! - [`fs`] writes files without following symbolic links.
+//! - [`secrets`] keeps passwords and tokens out of files and logs.
+
+pub mod fs;
+pub mod secrets;
+pub mod text;
