@@ -4,7 +4,7 @@
 
 use plotters::coord::types::RangedCoordf64;
 
-use crate::describe::{clean, shortened};
+use crate::describe::shortened;
 use crate::facts::Facts;
 use crate::plots::{LINES, Line, Panel, chart, draw_lines, picture, seconds};
 use crate::report::ReportError;
@@ -23,7 +23,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
         is_lowest: true,
     };
     let line = |(position, (node, offsets)): (usize, (&String, &Vec<(u64, i64)>))| Line {
-        name: shortened(&clean(node), 6),
+        name: shortened(node, 6),
         colour: LINES[position % LINES.len()],
         dash: None,
         points: offsets.iter().map(|(time, offset_us)| (seconds(*time), *offset_us as f64 / 1e6)).collect(),

@@ -11,8 +11,8 @@ use labrys_history::Completion;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::describe::{self, shortened};
-use crate::facts::{Facts, outcome};
+use crate::describe::{self, display_key, display_name, shortened};
+use crate::facts::{Facts, REASON_LIMIT, outcome};
 use crate::faults::Fault;
 use crate::violations::{Violation, find};
 
@@ -30,12 +30,12 @@ struct Page<'a> {
     /// Whether times are those of a clock.
     measured: bool,
     lanes: Vec<String>,
-    functions: Vec<&'a str>,
+    functions: Vec<String>,
     keys: Vec<&'a str>,
     strings: Vec<String>,
     operations: Columns,
     faults: Vec<Value>,
-    kinds: &'a [String],
+    kinds: Vec<String>,
     leaders: Vec<(u64, &'a str, Option<i64>)>,
     violations: Vec<Value>,
     broken: Vec<Value>,
@@ -107,11 +107,11 @@ pub(crate) fn json(facts: &Facts<'_>) -> String {
         end: facts.end_ns,
         measured: facts.times == describe::Times::Measured,
         lanes: (0..facts.lanes.processes.len()).map(|lane| facts.lanes.name(lane)).collect(),
-        functions,
+        functions: functions.iter().map(display_name).collect(),
         strings: strings.list,
         operations,
         faults: facts.faults.iter().map(|fault| fault_row(facts, fault)).collect(),
-        kinds: &facts.fault_kinds,
+        kinds: facts.fault_kinds.iter().map(display_name).collect(),
         leaders: facts.leaders.iter().map(|seen| (seen.time_ns, seen.node.as_str(), seen.term)).collect(),
         violations: violations.map(|violation| violation_row(facts, &key_positions, violation)).collect(),
         broken: statements.take(VIOLATIONS_LIMIT).map(|statement| broken_row(facts, statement)).collect(),
@@ -124,7 +124,7 @@ pub(crate) fn json(facts: &Facts<'_>) -> String {
 }
 
 fn script_safe(json: &str) -> String {
-    json.replace('<', "\\u003c").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
+    labrys_sanitize::text::json(json).replace('<', "\\u003c")
 }
 
 fn columns(facts: &Facts<'_>, functions: &[&str], keys: &BTreeMap<&str, i64>) -> (Columns, Strings) {
@@ -156,13 +156,13 @@ fn columns_with(
         columns.duration.push(duration.unwrap_or(-1));
         columns.completion.push(operation.completion().index().map_or(0, |end| end.saturating_sub(index)));
         let process = operation.process();
-        let named = || process.to_string().into();
+        let named = || display_name(process).into();
         columns.process.push(process.number().map_or_else(named, Into::into));
         columns.lane.push(*lane);
         let f = functions.binary_search(&operation.f()).unwrap_or(0);
         columns.f.push(u32::try_from(f).unwrap_or(0));
         columns.outcome.push(outcome(operation.completion()) as u8);
-        let key = operation.key().and_then(|key| keys.get(key.to_string().as_str()).copied());
+        let key = operation.key().and_then(|key| keys.get(display_key(key).as_str()).copied());
         columns.key.push(key.unwrap_or(-1));
         columns.label.push(strings.of(describe::label(operation)));
         columns.value.push(strings.of(text_or_empty(operation.value())));
@@ -185,10 +185,10 @@ fn text_or_empty(value: &labrys_history::Value) -> String {
 fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
     let end = fault.end_ns(facts.end_ns);
     json!({
-        "id": fault.id,
+        "id": display_name(&fault.id),
         "kind": facts.kind_of(fault),
         "what": shortened(&fault.what, 200),
-        "nodes": fault.nodes.join(" "),
+        "nodes": shortened(&fault.nodes.join(" "), 400),
         "effect": fault.effect(),
         "evidence": shortened(&fault.evidence, 200),
         "error": shortened(&fault.errors.join("; "), 200),
@@ -213,7 +213,7 @@ fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Viol
     json!({
         "key": key.and_then(|key| keys.get(key).copied()).unwrap_or(-1),
         "title": key.map_or_else(|| "the history".to_owned(), |key| format!("key {key}")),
-        "reason": violation.partition.reason,
+        "reason": shortened(&violation.partition.reason, REASON_LIMIT),
         "end": violation.prefix_end_ns,
         "prefix_end": proof.prefix_end,
         "operation": position(proof.operation),

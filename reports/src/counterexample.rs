@@ -12,12 +12,15 @@ use labrys_checker::verdict::{Candidate, Evidence, MinimalHistory, MinimalOperat
 use labrys_history::{Event, EventKind, History, Value, write_edn};
 
 use crate::ci::in_words;
-use crate::describe::{clean, plural, shortened};
+use crate::ci::markdown::{code_block, escape};
+use crate::describe::{display_name, plural, shortened};
 
 /// Width of the bars, in characters, if there are not more ends than that.
 const BARS_WIDTH: usize = 56;
 /// Longest description, in characters.
 const TEXT_LIMIT: usize = 60;
+/// Maximum number of operations in a diagram, whose size is quadratic in that number.
+const OPERATIONS_SHOWN: usize = 200;
 
 /// `These 3 operations alone are`, the beginning of a sentence.
 pub(crate) fn alone(minimal: &MinimalHistory) -> String {
@@ -32,17 +35,17 @@ pub(crate) fn alone(minimal: &MinimalHistory) -> String {
 /// `├──┤` is an operation from its invocation to its completion, `├┄┄▷` one that may take effect later, or never.
 #[must_use]
 pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
-    let columns = Columns::of(&minimal.operations);
+    let (shown, hidden) = minimal.operations.split_at(minimal.operations.len().min(OPERATIONS_SHOWN));
+    let columns = Columns::of(shown);
     let mut text = String::new();
-    let words: Vec<(String, String, String)> = minimal
-        .operations
+    let words: Vec<(String, String, String)> = shown
         .iter()
         .map(|operation| {
-            let process = history.event(operation.operation).map(|event| event.process.to_string());
+            let process = history.event(operation.operation).map(|event| display_name(&event.process));
             (
                 process.map(|process| format!("process {process}")).unwrap_or_default(),
                 format!("#{}", operation.operation),
-                shortened(&clean(&operation.description), TEXT_LIMIT),
+                shortened(&operation.description, TEXT_LIMIT),
             )
         })
         .collect();
@@ -50,11 +53,14 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
         words.iter().map(|row| cell(row).chars().count()).max().unwrap_or(0)
     };
     let (processes, numbers) = (width(|row| &row.0), width(|row| &row.1));
-    for (operation, (process, number, what)) in minimal.operations.iter().zip(&words) {
+    for (operation, (process, number, what)) in shown.iter().zip(&words) {
         let bar = columns.bar(operation);
         let bars = columns.width;
         // Writing to a String cannot fail.
         let _ = writeln!(text, "{process:processes$}  {bar:bars$}  {number:numbers$}  {what}");
+    }
+    if !hidden.is_empty() {
+        let _ = writeln!(text, "… and {}", plural(hidden.len() as u64, "more operation"));
     }
     text
 }
@@ -113,7 +119,7 @@ pub fn edn(minimal: &MinimalHistory, history: &History) -> std::io::Result<Strin
     events.sort_by_key(|event| event.index);
     let end = events.last().map_or((0, 0), |event| (event.index, event.time_ns));
     for (number, mut event) in open.into_iter().enumerate() {
-        (event.index, event.time_ns) = (end.0 + 1 + number as u64, end.1);
+        (event.index, event.time_ns) = (end.0.saturating_add(1 + number as u64), end.1);
         event.kind = EventKind::Info;
         events.push(event.with_error(Some(Value::keyword("not-completed"))));
     }
@@ -137,20 +143,20 @@ pub fn markdown(title: &str, verdict: &Verdict, history: &History) -> std::io::R
     let Some((proof, minimal)) = found else { return Ok(None) };
     let all = history.operations().len();
     let number = minimal.operations.len();
-    let mut text = format!("## {title}\n\n{number} of {all} operations are not linearizable:\n\n```text\n");
-    text.push_str(&diagram(minimal, history));
-    let _ = writeln!(
-        text,
-        "```\n\nThe longest linearization of the operations before it ends with {}. Then:\n",
-        proof.state
+    let mut text = format!(
+        "## {}\n\n{number} of {all} operations are not linearizable:\n\n{}\n\
+         The longest linearization of the operations before it ends with {}. Then:\n\n",
+        escape(title),
+        code_block("text", &diagram(minimal, history)),
+        escape(&proof.state)
     );
     let of_it = |candidate: &&Candidate| {
         minimal.operations.iter().any(|operation| operation.operation == candidate.operation)
     };
     for candidate in proof.candidates.iter().filter(of_it) {
-        let _ = writeln!(text, "- #{} {}: {}", candidate.operation, candidate.description, candidate.reason);
+        let _ = writeln!(text, "- {}", escape(&format!("#{} {}: {}", candidate.operation, candidate.description, candidate.reason)));
     }
-    let _ = writeln!(text, "\n```clojure\n{}```\n", edn(minimal, history)?);
+    let _ = writeln!(text, "\n{}", code_block("clojure", &edn(minimal, history)?));
     Ok(Some(text))
 }
 
@@ -160,8 +166,10 @@ pub fn markdown_of_transactions(title: &str, found: &Counterexample, all: usize)
     let why = in_words(std::iter::once(&found.evidence), &found.history);
     let edn = edn_of(found.history.events())?;
     Ok(format!(
-        "## {title}\n\n{number} of {all} transactions, without what they read of the others:\n\n```text\n{why}```\n\n\
-         ```clojure\n{edn}```\n\n"
+        "## {}\n\n{number} of {all} transactions, without their reads of other transactions:\n\n{}\n{}\n",
+        escape(title),
+        code_block("text", &why),
+        code_block("clojure", &edn)
     ))
 }
 

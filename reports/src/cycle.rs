@@ -6,7 +6,7 @@
 use labrys_checker::verdict::IsolationAnomaly;
 use maud::{Markup, html};
 
-use crate::describe::{clean, plural, wrapped};
+use crate::describe::{clean, display_name, plural, wrapped};
 use crate::lamport::head;
 use crate::plots::px;
 
@@ -42,10 +42,10 @@ pub(crate) fn svg(anomaly: &IsolationAnomaly) -> Option<Markup> {
         return None;
     }
     let (height, back) = (last.end + 2.0, first.top + LINE_PX);
-    let label = format!("{} of {}", anomaly.name, plural(rows.len() as u64, "transaction"));
+    let label = format!("{} of {}", display_name(&anomaly.name), plural(rows.len() as u64, "transaction"));
     let way_back = format!("V{}H{}V{}H{}", px(last.end), px(BACK_PX), px(back), px(BOX_PX));
     Some(html! {
-        svg.cycle viewBox=(format!("0 0 {WIDTH_PX} {height}")) width=(WIDTH_PX) height=(height) role="img" aria-label=(clean(&label)) {
+        svg.cycle viewBox=(format!("0 0 {WIDTH_PX} {height}")) width=(WIDTH_PX) height=(height) role="img" aria-label=(label) {
             @for (number, row) in (1..).zip(&rows) {
                 rect x=(px(BOX_PX)) y=(px(row.top)) width=(px(WIDTH_PX - BOX_PX - 1.0)) height=(px(row.bottom - row.top)) rx="4" {}
                 text.name x=(px(BOX_PX + MARGIN_PX)) y=(px(row.top + LINE_PX)) { (row.name) }

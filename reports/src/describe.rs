@@ -1,6 +1,14 @@
 //! Words for operations, times and numbers, the same in every output.
 
+use std::fmt::Display;
+
 use labrys_history::{Completion, Event, Operation, Value};
+pub(crate) use labrys_sanitize::text::clean;
+
+/// Maximum displayed length of a name, in characters.
+const NAME_LIMIT: usize = 60;
+/// Maximum displayed length of a key, in characters.
+const KEY_LIMIT: usize = 400;
 
 /// What "linearizable" means, for people who do not know the word.
 pub(crate) const LINEARIZABLE: &str = "Linearizable: each operation takes effect at one moment between its call and its return, so every read \
@@ -132,14 +140,29 @@ pub(crate) fn plural(number: u64, noun: &str) -> String {
     format!("{} {noun}{ending}", count(number))
 }
 
-/// The text if it has at most `limit` characters, or its beginning and how much was left out.
+/// Returns `text` on one line without control characters, truncated to `limit` characters.
+///
+/// Every string from a history, a verdict or a run description must pass through this function or [`clean`] before it is displayed.
 pub(crate) fn shortened(text: &str, limit: usize) -> String {
-    let length = text.chars().count();
-    if length <= limit {
-        return text.to_owned();
+    clean(&truncated(text, limit))
+}
+
+/// Returns the first `limit` characters of `text`, followed by the number of omitted characters, if any.
+pub(crate) fn truncated(text: &str, limit: usize) -> String {
+    match text.char_indices().nth(limit) {
+        None => text.to_owned(),
+        Some((end, _)) => format!("{}… ({} more characters)", &text[..end], text[end..].chars().count()),
     }
-    let beginning: String = text.chars().take(limit).collect();
-    format!("{beginning}… ({} more characters)", length - limit)
+}
+
+/// Formats the name of a process, function, checker, node or fault kind for display.
+pub(crate) fn display_name(name: impl Display) -> String {
+    shortened(&name.to_string(), NAME_LIMIT)
+}
+
+/// Formats a key. The result also identifies the key in links and in the timeline.
+pub(crate) fn display_key(key: impl Display) -> String {
+    shortened(&key.to_string(), KEY_LIMIT)
 }
 
 /// Text cut into lines of at most `limit` characters, at spaces; at most `lines` of them. Of a longer word, the beginning is shown.
@@ -163,13 +186,6 @@ pub fn wrapped(text: &str, limit: usize, lines: usize) -> Vec<String> {
         }
     }
     wrapped
-}
-
-/// Text from outside without control characters: they could move a terminal's cursor, and XML forbids most of them.
-pub(crate) fn clean(text: &str) -> String {
-    let forbidden =
-        |c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}' | '\u{202a}'..='\u{202e}');
-    text.chars().map(|c| if forbidden(c) { '\u{fffd}' } else { c }).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use labrys_checker::invariants::seconds_with_success;
 use labrys_history::Process;
 
-use crate::describe::{clean, count};
+use crate::describe::{count, display_name};
 use crate::facts::Facts;
 
 /// Lines about a run of the harness: how long the system worked, and, if there were faults, what was exercised how often, and which
@@ -46,7 +46,7 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let mut missing: Vec<String> = missing.map(|(.., what, remedy)| format!("{what} ({remedy})")).collect();
     let without_effect = facts.coverage.iter().filter(|(_, coverage)| coverage.took_effect == 0);
     missing.extend(without_effect.map(|(kind, coverage)| {
-        let kind = clean(kind);
+        let kind = display_name(kind);
         match coverage.applied {
             0 => format!("{kind} faults (none was injected; try --nemesis {kind})"),
             _ => format!("{kind} faults (none took effect; try a longer --time-limit)"),

@@ -9,13 +9,16 @@ use labrys_checker::verdict::{Validity, Verdict};
 use labrys_history::{Completion, EventKind, History, Operation};
 
 use crate::Inputs;
-use crate::describe::Times;
+use crate::describe::{Times, display_key, display_name, shortened};
 use crate::faults::{Clocks, Fault, Leader, Observation, faults, observations};
 use crate::lanes::Lanes;
 use crate::violations::{Violation, key_text, violations};
 
 /// The outcomes of an operation in the order of every table: `ok`, `fail`, `info`.
 pub(crate) const OUTCOMES: [EventKind; 3] = [EventKind::Ok, EventKind::Fail, EventKind::Info];
+
+/// Maximum displayed length of a reason, in characters.
+pub(crate) const REASON_LIMIT: usize = 1_000;
 
 /// The run, ready to be drawn.
 #[derive(Debug)]
@@ -109,13 +112,22 @@ impl<'a> Facts<'a> {
 
     /// One sentence for the whole verdict: the first reason of the gravest checks, or what was found to be in order.
     pub fn reason(&self) -> String {
+        shortened(&self.full_reason(), REASON_LIMIT)
+    }
+
+    /// Returns whether [`Facts::reason`] already states `reason`.
+    pub fn is_main_reason(&self, reason: &str) -> bool {
+        self.full_reason().starts_with(reason)
+    }
+
+    fn full_reason(&self) -> String {
         let verdict = self.inputs.verdict;
         let gravest = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
         let reasons: Vec<&str> =
             gravest.map(|check| check.reason.as_str()).filter(|text| !text.is_empty()).collect();
         match (verdict.validity, reasons.first()) {
             (Validity::Valid, _) => {
-                let names: Vec<&str> = verdict.checks.iter().map(|check| check.checker.as_str()).collect();
+                let names: Vec<String> = verdict.checks.iter().map(|check| display_name(&check.checker)).collect();
                 format!("Every check passed: {}.", names.join(", "))
             }
             (_, Some(reason)) => (*reason).to_owned(),
@@ -175,7 +187,7 @@ fn keys(operations: &[Operation], verdict: &Verdict) -> Vec<KeyFacts> {
     };
     for operation in operations {
         if let Some(key) = operation.key() {
-            let at = position(key.to_string(), &mut keys);
+            let at = position(display_key(key), &mut keys);
             keys[at].operations += 1;
         }
     }
@@ -184,7 +196,7 @@ fn keys(operations: &[Operation], verdict: &Verdict) -> Vec<KeyFacts> {
         let at = position(text, &mut keys);
         if keys[at].validity < Some(partition.validity) {
             keys[at].validity = Some(partition.validity);
-            keys[at].reason.clone_from(&partition.reason);
+            keys[at].reason = shortened(&partition.reason, REASON_LIMIT);
         }
     }
     keys

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 use labrys_history::{Event, History, Process, Value};
 
+use crate::describe::display_name;
+
 /// A fault, from its application to its undoing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fault {
@@ -169,7 +171,7 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Obser
         let (time_ns, value) = (event.time_ns, &event.value);
         match &*event.f {
             "leader" | "primary" => {
-                let node = plain(value.get("node").unwrap_or(value));
+                let node = display_name(plain(value.get("node").unwrap_or(value)));
                 leaders.push(Leader { time_ns, node, term: value.get("term").and_then(Value::as_int) });
             }
             "clock" => {
@@ -181,7 +183,7 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Obser
             what => {
                 let error = event.error().map(|error| format!(" ({})", plain(error))).unwrap_or_default();
                 let detail = format!("{}{error}", plain(value));
-                others.push(Observation { time_ns, index: event.index, what: what.to_owned(), detail });
+                others.push(Observation { time_ns, index: event.index, what: display_name(what), detail });
             }
         }
     }

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use labrys_history::{Operation, Process};
 
+use crate::describe::display_name;
+
 /// The rows of the client operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lanes<'h> {
@@ -41,7 +43,7 @@ impl<'h> Lanes<'h> {
 
     /// The name of a lane: its processes, as many as fit.
     pub fn name(&self, lane: usize) -> String {
-        let shown: Vec<String> = self.processes[lane].iter().take(3).map(ToString::to_string).collect();
+        let shown: Vec<String> = self.processes[lane].iter().take(3).map(display_name).collect();
         let more = if self.processes[lane].len() > 3 { " …" } else { "" };
         format!("{}{more}", shown.join(" "))
     }

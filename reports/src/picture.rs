@@ -10,7 +10,7 @@ use labrys_checker::verdict::{CheckVerdict, Validity};
 use labrys_history::{Completion, Operation};
 use maud::{Markup, PreEscaped, html};
 
-use crate::describe::{self, Times, clean, shortened, wrapped};
+use crate::describe::{self, Times, clean, display_key, display_name, shortened, wrapped};
 use crate::facts::{Facts, outcome};
 use crate::faults::Fault;
 use crate::plots::{hex, px, shade, step};
@@ -120,7 +120,7 @@ fn around(broken: &BrokenInvariant<'_>, facts: &Facts<'_>) -> Scale {
         |position: usize| facts.operations.get(position).map(|operation| operation.invoke_time_ns());
     let from_ns = time_of(position.saturating_sub(OPERATIONS_SHOWN / 2)).unwrap_or(0).min(broken.at_ns);
     let after = (broken.at_ns - from_ns) / 4 + 1;
-    Scale { from_ns, to_ns: broken.at_ns + after }
+    Scale { from_ns, to_ns: broken.at_ns.saturating_add(after) }
 }
 
 pub(crate) fn svg(facts: &Facts<'_>) -> String {
@@ -158,9 +158,9 @@ fn beginning_ns(facts: &Facts<'_>) -> u64 {
 fn roles(facts: &Facts<'_>, violation: &Violation<'_>) -> BTreeMap<usize, Role> {
     let mut roles = BTreeMap::new();
     let proof = violation.proof;
-    for (number, step) in (proof.omitted_steps + 1..).zip(&proof.longest_linearization) {
+    for (number, step) in (1..).zip(&proof.longest_linearization) {
         if let Some(position) = find(&facts.operations, step.operation) {
-            roles.insert(position, Role::Step(number));
+            roles.insert(position, Role::Step(proof.omitted_steps.saturating_add(number)));
         }
     }
     for candidate in &proof.candidates {
@@ -182,7 +182,7 @@ fn is_shown(operation: &Operation, role: Role, violation: Option<&Violation<'_>>
     let is_open = matches!(operation.completion(), Completion::Info { .. });
     let overlaps = gave_up_or_done >= scale.from_ns || (is_open && role != Role::Context);
     let same_key = match violation.and_then(|violation| violation.key.as_ref()) {
-        Some(key) => operation.key().is_some_and(|k| k.to_string() == *key),
+        Some(key) => operation.key().is_some_and(|k| display_key(k) == *key),
         None => true,
     };
     overlaps && same_key
@@ -239,7 +239,7 @@ impl Scene<'_> {
         match self.violation {
             Some(violation) if validity == Validity::Invalid => {
                 if let Some(key) = &violation.key {
-                    parts.push(format!("key {}", shortened(&clean(key), 40)));
+                    parts.push(format!("key {}", shortened(key, 40)));
                 }
             }
             _ if self.broken.is_some() => {}
@@ -259,7 +259,7 @@ impl Scene<'_> {
             Times::Positions => format!("{time}"),
         };
         html! {
-            @for tick in first..=last.min(first + 20) {
+            @for tick in first..=last.min(first.saturating_add(20)) {
                 @let time = tick as f64 * step_ns;
                 @let x = format!("{:.1}", self.scale.x(time as u64));
                 line.lt-grid x1=(x) x2=(x) y1=(y + 4.0) y2=(bottom) {}
@@ -289,11 +289,11 @@ impl Scene<'_> {
                 @let y = top + row as f64 * 22.0;
                 @let (x, end) = self.ends(fault);
                 @let missed = if fault.took_effect == Some(false) { " (no effect)" } else { "" };
-                text.lt-lane x=(px(GUTTER_PX - 10.0)) y=(px(y + 13.0)) { (shortened(&clean(&fault.kind), 14)) }
+                text.lt-lane x=(px(GUTTER_PX - 10.0)) y=(px(y + 13.0)) { (shortened(&fault.kind, 14)) }
                 rect x=(px(x)) y=(px(y + 2.0)) width=(px(end - x)) height="16" rx="2"
                     fill=(hex(shade(self.facts, fault)))
                     fill-opacity=(if missed.is_empty() { "0.85" } else { "0.3" }) {}
-                @let words = format!("{}{missed}", shortened(&clean(&fault.what), 90));
+                @let words = format!("{}{missed}", shortened(&fault.what, 90));
                 @let inside = end - x > words.chars().count() as f64 * CHARACTER_PX;
                 text class=(if inside { "lt-on-fault" } else { "lt-label lt-halo" })
                     x=(px(if inside || x < WIDTH_PX / 2.0 { x + 6.0 } else { x - 6.0 }))
@@ -319,7 +319,7 @@ impl Scene<'_> {
                     line.lt-leader x1=(px(x)) x2=(px(x)) y1=(px(y + 3.0)) y2=(px(y + 20.0)) {}
                 }
                 @let term = seen.term.map_or_else(String::new, |term| format!(" · term {term}"));
-                @let node = format!("{earlier}{}", shortened(&clean(&seen.node), 16));
+                @let node = format!("{earlier}{}", shortened(&seen.node, 16));
                 @let room = shown.get(number + 1).map_or(f64::MAX, |next| self.scale.x(next.time_ns) - x - 5.0);
                 // What does not fit before the next leader is left out; the page has it all.
                 @let fits = |words: &String| words.chars().count() as f64 * CHARACTER_PX < room;
@@ -352,7 +352,7 @@ impl Scene<'_> {
     /// The process of a lane in this picture; of several the last, which is the one that matters.
     fn processes(&self, lane: u32, operations: &[(usize, Role)]) -> String {
         let last = operations.last().map(|(position, _)| self.facts.operations[*position].process());
-        last.map_or_else(|| self.facts.lanes.name(lane as usize), |process| process.to_string())
+        last.map_or_else(|| self.facts.lanes.name(lane as usize), display_name)
     }
 
     /// Where the bars of a lane are. One of unknown outcome reaches to the next of its lane, or to the right edge.
@@ -383,7 +383,7 @@ impl Scene<'_> {
 
     /// The label in or beside a bar, and above it its number; after all bars, so that none covers them.
     fn labels(&self, bar: &Bar<'_>) -> Markup {
-        let label = shortened(&clean(&describe::label(bar.operation)), 40);
+        let label = shortened(&describe::label(bar.operation), 40);
         let fits = label.chars().count() as f64 * CHARACTER_PX + 8.0 <= bar.width;
         let total = self.violation.map_or(0, |violation| summary::length(violation.proof));
         let above = px(bar.y - 1.5);
@@ -398,7 +398,7 @@ impl Scene<'_> {
                 Role::Candidate if bar.operation.invoke_time_ns() >= self.scale.from_ns => {
                     text.lt-number x=(px(bar.x + 1.0)) y=(above) { "#" (bar.operation.invoke_index()) }
                 },
-                Role::Step(number) if number + NUMBERED_STEPS > total && bar.width > 9.0 => {
+                Role::Step(number) if number.saturating_add(NUMBERED_STEPS) > total && bar.width > 9.0 => {
                     text.lt-number x=(px(bar.x + 1.0)) y=(above) { (number) }
                 },
                 Role::Candidate | Role::Step(_) | Role::Context => {},
@@ -429,12 +429,12 @@ impl Scene<'_> {
             Role::Step(number) => format!("; position {number} in the linearization"),
             Role::Context => String::new(),
         };
-        let words = shortened(&clean(&describe::sentence(operation)), 120);
+        let words = shortened(&describe::sentence(operation), 120);
         let begin = self.facts.times.time(operation.invoke_time_ns());
         format!(
             "#{} process {}: {words} ({begin} – {end}){role}",
             operation.invoke_index(),
-            operation.process()
+            display_name(operation.process())
         )
     }
 
@@ -448,7 +448,7 @@ impl Scene<'_> {
                 (violation.prefix_end_ns, words)
             }
             (None, Some(broken)) => {
-                (broken.at_ns, format!("{} (event {})", shortened(&clean(broken.what), 110), broken.event))
+                (broken.at_ns, format!("{} (event {})", shortened(broken.what, 110), broken.event))
             }
             (None, None) => return html! {},
         };
@@ -475,7 +475,7 @@ impl Scene<'_> {
         for candidate in proof.candidates.iter().take(NOTES_SHOWN) {
             let words =
                 format!("✗  #{}  {}:  {}", candidate.operation, candidate.description, candidate.reason);
-            lines.push(("lt-note", shortened(&clean(&words), 150)));
+            lines.push(("lt-note", shortened(&words, 150)));
         }
         if proof.candidates.len() > NOTES_SHOWN {
             lines.push(("lt-note", format!("… and {} more", proof.candidates.len() - NOTES_SHOWN)));

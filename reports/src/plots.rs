@@ -9,7 +9,7 @@ use plotters::coord::ranged1d::ValueFormatter;
 use plotters::coord::types::RangedCoordf64;
 use plotters::prelude::*;
 
-use crate::describe::{clean, shortened};
+use crate::describe::shortened;
 use crate::facts::Facts;
 use crate::faults::Fault;
 use crate::report::ReportError;
@@ -163,7 +163,7 @@ fn legend_of_faults(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
     let (mut x, y) = (MARGIN_PX + LABELS_PX, area.dim_in_pixel().1 as i32 - 14);
     for (kind, colour) in facts.fault_kinds.iter().zip(SHADES) {
         area.draw(&Rectangle::new([(x, y - 5), (x + 16, y + 6)], colour.mix(0.35).filled()))?;
-        let words = shortened(&clean(kind), 14);
+        let words = shortened(kind, 14);
         let width = 34 + 7 * words.chars().count() as i32;
         area.draw(&Text::new(words, (x + 22, y - 6), text(12)))?;
         x += width;

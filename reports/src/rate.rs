@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use plotters::coord::types::RangedCoordf64;
 
-use crate::describe::{clean, count, shortened};
+use crate::describe::{count, shortened};
 use crate::facts::{Facts, OUTCOMES, outcome};
 use crate::plots::{
     Area, Error, LINES, Line, OUTCOME_COLOURS, Panel, chart, draw_lines, picture, seconds, seconds_range,
@@ -80,7 +80,7 @@ fn by_function(facts: &Facts<'_>) -> Vec<Line> {
     let mut functions: Vec<_> = facts.functions.iter().collect();
     functions.sort_by_key(|(_, function)| std::cmp::Reverse(function.outcomes[0]));
     let line = |(position, (name, function)): (usize, (&String, &crate::facts::FunctionFacts))| Line {
-        name: format!("{} ({})", shortened(&clean(name), 16), count(function.outcomes[0])),
+        name: format!("{} ({})", shortened(name, 16), count(function.outcomes[0])),
         colour: LINES[position % LINES.len()],
         dash: None,
         points: rate(facts, |operation| *operation.f() == **name && outcome(operation.completion()) == 0),

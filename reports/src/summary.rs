@@ -9,11 +9,12 @@ use labrys_checker::invariants::KindCoverage;
 use labrys_checker::statistics::Statistics;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{CheckVerdict, Evidence, IsolationAnomaly, NonLinearizable, Validity};
+use labrys_sanitize::text;
 
 use crate::Inputs;
 use crate::counterexample;
-use crate::describe::{Times, clean, count, plural, shortened};
-use crate::facts::{Facts, OUTCOMES};
+use crate::describe::{Times, clean, count, display_name, plural, shortened};
+use crate::facts::{Facts, OUTCOMES, REASON_LIMIT};
 use crate::surviving;
 use crate::violations::{Violation, faults_before, place};
 
@@ -31,8 +32,6 @@ const ANOMALIES_EXPLAINED: usize = 4;
 const TRANSACTIONS_SHOWN: usize = 12;
 /// Longest line of text that came from outside, in characters.
 const TEXT_LIMIT: usize = 160;
-/// The same for the reason of the verdict, which is what a person reads first.
-const REASON_LIMIT: usize = 1_000;
 
 /// Whether to write terminal colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +106,7 @@ impl Paint {
 
 /// Text from outside on one line, not too long.
 fn tame(text: &str) -> String {
-    shortened(&clean(text), TEXT_LIMIT)
+    shortened(text, TEXT_LIMIT)
 }
 
 // Writing to a String cannot fail: the results of `writeln!` below are dropped for that reason.
@@ -122,7 +121,7 @@ fn title(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     if let Some(seed) = run.seed {
         let _ = write!(line, "  seed {seed}");
     }
-    let _ = writeln!(out, "{line}\n  {}", shortened(&clean(&facts.reason()), REASON_LIMIT));
+    let _ = writeln!(out, "{line}\n  {}", facts.reason());
 }
 
 fn checks(out: &mut String, facts: &Facts<'_>, paint: Paint) {
@@ -134,16 +133,16 @@ fn checks(out: &mut String, facts: &Facts<'_>, paint: Paint) {
         return;
     }
     out.push('\n');
-    let width = checks.iter().map(|check| check.checker.chars().count()).max().unwrap_or(0);
+    let width = checks.iter().map(|check| display_name(&check.checker).chars().count()).max().unwrap_or(0);
     for check in checks {
         let word = format!("{:<9}", word(check.validity));
         // The first reason stands above already.
-        let reason = if check.reason == facts.reason() { "" } else { &check.reason };
+        let reason = if facts.is_main_reason(&check.reason) { "" } else { &check.reason };
         let _ = writeln!(
             out,
             "  {} {:width$}  {}",
             paint.validity(check.validity, &word),
-            tame(&check.checker),
+            display_name(&check.checker),
             tame(reason)
         );
     }
@@ -247,7 +246,7 @@ fn configurations(out: &mut String, proof: &NonLinearizable) {
     if others.is_empty() {
         return;
     }
-    let number = others.len() as u64 + surviving.omitted;
+    let number = surviving.omitted.saturating_add(others.len() as u64);
     let _ = writeln!(
         out,
         "  {} possible at that moment ({}), but #{} cannot be linearized there either:",
@@ -281,7 +280,7 @@ pub(crate) fn headline(proof: &NonLinearizable) -> String {
 
 /// The length of the linearization, with the steps that the verdict leaves out.
 pub(crate) fn length(proof: &NonLinearizable) -> u64 {
-    proof.omitted_steps + proof.longest_linearization.len() as u64
+    proof.omitted_steps.saturating_add(proof.longest_linearization.len() as u64)
 }
 
 /// The sentence before the last steps of the linearization, of which `shown` are listed.
@@ -307,7 +306,7 @@ fn who(facts: &Facts<'_>, operation: u64) -> String {
     let operation = &facts.operations[position];
     format!(
         "process {}  {} – {}",
-        operation.process(),
+        display_name(operation.process()),
         facts.times.time(operation.invoke_time_ns()),
         facts.times.end(operation.completion())
     )
@@ -390,7 +389,7 @@ pub(crate) fn anomaly_title(anomaly: &IsolationAnomaly) -> String {
 /// What the transactions of an anomaly did, and why that is a contradiction.
 pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
     for (number, transaction) in (1..).zip(&anomaly.transactions).take(TRANSACTIONS_SHOWN) {
-        let words = shortened(&clean(&transaction.description), REASON_LIMIT);
+        let words = shortened(&transaction.description, REASON_LIMIT);
         let operation = transaction.operation;
         let _ = writeln!(out, "  T{number} = #{operation}  {words}");
     }
@@ -398,7 +397,7 @@ pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
         let _ = writeln!(out, "  {}", tame(&anomaly.what));
     }
     for dependency in anomaly.dependencies.iter().take(TRANSACTIONS_SHOWN) {
-        let _ = writeln!(out, "  {:<8}  {}", dependency.kind, tame(&dependency.reason));
+        let _ = writeln!(out, "  {:<8}  {}", display_name(&dependency.kind), tame(&dependency.reason));
     }
     let hidden = anomaly.transactions.len().saturating_sub(TRANSACTIONS_SHOWN);
     if hidden > 0 {
@@ -413,7 +412,7 @@ fn broken(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     for check in &facts.inputs.verdict.checks {
         for evidence in check.all_evidence() {
             if let Evidence::Broken { what, events } = evidence {
-                let heading = paint.bold(&format!("{} is violated", check.checker));
+                let heading = paint.bold(&format!("{} is violated", display_name(&check.checker)));
                 let _ = writeln!(out, "\n{heading}\n  {}", statement(what, events));
             }
         }
@@ -430,17 +429,17 @@ pub(crate) fn statement(what: &str, events: &[u64]) -> String {
 fn exercised(out: &mut String, facts: &Facts<'_>) {
     let _ = writeln!(out, "\nOperations and faults in {}", facts.times.duration(facts.end_ns));
     let names = facts.functions.keys().chain(&facts.fault_kinds);
-    let width = names.map(|name| name.chars().count()).max().unwrap_or(0);
+    let width = names.map(|name| display_name(name).chars().count()).max().unwrap_or(0);
     for (name, function) in &facts.functions {
         let counts: Vec<String> = OUTCOMES
             .iter()
             .zip(function.outcomes)
             .map(|(outcome, number)| format!("{:>9} {outcome}", count(number)))
             .collect();
-        let _ = write!(out, "  {:width$} {}", tame(name), counts.join(" "));
+        let _ = write!(out, "  {:width$} {}", display_name(name), counts.join(" "));
         if function.outcomes[0] > 0 && facts.times == Times::Measured {
             let [median, high] = [0.5, 0.99].map(|quantile| {
-                Times::Measured.duration(function.latency_us.value_at_quantile(quantile) * 1_000)
+                Times::Measured.duration(function.latency_us.value_at_quantile(quantile).saturating_mul(1_000))
             });
             let _ = write!(out, "   median {median}, 99 % below {high}");
         }
@@ -454,7 +453,7 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         let took_effect = of_kind.iter().filter(|fault| fault.took_effect == Some(true)).count();
         let missed = of_kind.iter().filter(|fault| fault.took_effect == Some(false)).count();
         let number = plural(of_kind.len() as u64, "fault");
-        let _ = write!(out, "  {:width$} {number:>12}: {took_effect} took effect", tame(kind));
+        let _ = write!(out, "  {:width$} {number:>12}: {took_effect} took effect", display_name(kind));
         if missed > 0 {
             let _ = write!(out, ", {missed} had no effect");
         }
@@ -505,6 +504,6 @@ fn links(out: &mut String, facts: &Facts<'_>, report: Option<&Path>, paint: Pain
         let _ = writeln!(out, "report  {}", paint.bold(&page.display().to_string()));
     }
     if !run.command.is_empty() {
-        let _ = writeln!(out, "repeat  {}", run.command);
+        let _ = writeln!(out, "repeat  {}", text::line(&run.command));
     }
 }

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use labrys_checker::verdict::{Configuration, CutShort, ExplanationPart, Surviving, Verdict};
 use labrys_history::History;
 
-use crate::describe::{clean, count, plural, sentence, shortened};
+use crate::describe::{count, plural, sentence, shortened};
 use crate::violations::{find, key_text};
 
 /// Operations of a linearization that are shown, from its beginning and from its end.
@@ -15,6 +15,8 @@ const SHOWN: usize = 5;
 const PARTITIONS_SHOWN: usize = 3;
 /// Longest words of an operation, in characters.
 const TEXT_LIMIT: usize = 60;
+/// Maximum length of the reason for a missing part, in characters.
+const REASON_LIMIT: usize = 300;
 /// Crashed operations that are named.
 const NAMED: usize = 8;
 
@@ -23,14 +25,14 @@ pub(crate) fn linearized(configuration: &Configuration) -> String {
     let name = |index: &u64| format!("#{index}");
     let in_flight: Vec<String> = configuration.linearized.iter().map(name).collect();
     let crashed: Vec<String> = configuration.crashed.iter().rev().take(NAMED).rev().map(name).collect();
-    let more = configuration.omitted_crashed as usize + configuration.crashed.len() - crashed.len();
+    let more = configuration.omitted_crashed.saturating_add((configuration.crashed.len() - crashed.len()) as u64);
     let mut words = if in_flight.is_empty() {
         "no operation in flight linearized".to_owned()
     } else {
         format!("{} linearized", in_flight.join(", "))
     };
     if !crashed.is_empty() {
-        let more = if more > 0 { format!(" and {} more", count(more as u64)) } else { String::new() };
+        let more = if more > 0 { format!(" and {} more", count(more)) } else { String::new() };
         let _ = write!(words, ", crashed {}{more} taking effect", crashed.join(", "));
     }
     words
@@ -49,7 +51,7 @@ pub(crate) fn lack(cut_short: &CutShort) -> String {
         ExplanationPart::SurvivingConfigurations => "other possible configurations",
         ExplanationPart::MinimalHistory => "the minimal counterexample",
     };
-    format!("{what} ({})", clean(&cut_short.reason))
+    format!("{what} ({})", shortened(&cut_short.reason, REASON_LIMIT))
 }
 
 /// The linearizations of a verdict, each in a few lines: its first operations and its last. Empty if there is none.
@@ -59,7 +61,7 @@ pub fn linearizations(verdict: &Verdict, history: &History) -> String {
     let words = |index: &u64| {
         let operation = find(&operations, *index).map(|position| &operations[position]);
         let words = operation.map_or_else(|| "?".to_owned(), sentence);
-        format!("    #{index} {}\n", shortened(&clean(&words), TEXT_LIMIT))
+        format!("    #{index} {}\n", shortened(&words, TEXT_LIMIT))
     };
     let partitions = verdict.checks.iter().flat_map(|check| &check.partitions);
     let linearizations: Vec<_> = partitions
@@ -67,7 +69,7 @@ pub fn linearizations(verdict: &Verdict, history: &History) -> String {
         .collect();
     let mut text = String::new();
     for (key, order) in linearizations.iter().take(PARTITIONS_SHOWN) {
-        let of_key = key.as_ref().map(|key| format!("of key {} ", shortened(&clean(key), TEXT_LIMIT)));
+        let of_key = key.as_ref().map(|key| format!("of key {} ", shortened(key, TEXT_LIMIT)));
         let length = plural(order.len() as u64, "operation");
         let _ = writeln!(text, "  a linearization {}with {length}:", of_key.unwrap_or_default());
         let (first, last) =

@@ -2,9 +2,10 @@
 
 use labrys_checker::verdict::{Evidence, NonLinearizable, PartitionVerdict, Validity, Verdict};
 use labrys_history::{Completion, EventKind, History, Operation, Value};
+use labrys_sanitize::text;
 
 use crate::Inputs;
-use crate::describe::{clean, sentence, shortened};
+use crate::describe::{display_key, sentence, shortened};
 use crate::faults::Fault;
 
 /// How many of the last steps of a linearization set the beginning of the window that is shown.
@@ -57,10 +58,10 @@ pub(crate) fn place(event: u64, inputs: &Inputs<'_>) -> Option<String> {
     });
     let line = event.saturating_add(1);
     let lines = match completion {
-        Some(completion) => format!("lines {line} and {}", completion.index + 1),
+        Some(completion) => format!("lines {line} and {}", completion.index.saturating_add(1)),
         None => format!("line {line}"),
     };
-    Some(format!("#{event} is in {lines} of {}.", clean(file)))
+    Some(format!("#{event} is in {lines} of {}.", text::line(file)))
 }
 
 /// The faults that were active between the last operation that agrees with the others and the wrong one:
@@ -84,7 +85,7 @@ pub(crate) fn faults_before(
             && fault.apply_ns <= wrong.invoke_time_ns()
             && fault.end_ns(u64::MAX) >= since_ns
     };
-    let words = |text: &str| shortened(&clean(text), WORDS_LIMIT);
+    let words = |text: &str| shortened(text, WORDS_LIMIT);
     let active: Vec<String> = faults.iter().filter(was_active).map(|fault| words(&fault.what)).collect();
     let hidden = active.len().saturating_sub(FAULTS_NAMED);
     let more = if hidden > 0 { format!(" and {hidden} more") } else { String::new() };
@@ -100,8 +101,8 @@ pub(crate) fn faults_before(
 pub(crate) fn key_text(key: &serde_json::Value) -> Option<String> {
     match serde_json::from_value::<Value>(key.clone()) {
         Ok(Value::Nil) => None,
-        Ok(key) => Some(key.to_string()),
-        Err(_) => Some(key.to_string()),
+        Ok(key) => Some(display_key(key)),
+        Err(_) => Some(display_key(key)),
     }
 }
 
@@ -142,7 +143,7 @@ fn violation<'a>(
         .unwrap_or(end_ns);
     let key = operation
         .and_then(|position| operations[position].key())
-        .map(ToString::to_string)
+        .map(display_key)
         .or_else(|| key_text(&partition.key));
     let window_ns = window(proof, operations, prefix_end_ns);
     Violation { checker, partition, proof, operation, key, prefix_end_ns, window_ns }
@@ -161,5 +162,5 @@ fn window(proof: &NonLinearizable, operations: &[Operation], prefix_end_ns: u64)
         .min()
         .unwrap_or(prefix_end_ns);
     let length_ns = prefix_end_ns.saturating_sub(from_ns).max(12);
-    (from_ns.saturating_sub(length_ns / 12), prefix_end_ns + length_ns / 6)
+    (from_ns.saturating_sub(length_ns / 12), prefix_end_ns.saturating_add(length_ns / 6))
 }

@@ -1,6 +1,7 @@
 //! Annotations of GitHub Actions: lines in the log of a step that GitHub shows on the page of the workflow run.
 
 use labrys_checker::verdict::Validity;
+use labrys_sanitize::text;
 
 use super::Suite;
 
@@ -18,16 +19,16 @@ pub fn annotations(suites: &[Suite]) -> String {
 
 fn annotation(suite: &Suite) -> String {
     let level = if suite.validity() == Some(Validity::Unknown) { "warning" } else { "error" };
-    let mut text: Vec<String> = suite.problems().take(CASES_SHOWN).map(|case| case.reason.clone()).collect();
+    let mut lines: Vec<String> = suite.problems().take(CASES_SHOWN).map(|case| case.reason.clone()).collect();
     if !suite.report.is_empty() {
-        text.push(format!("report  {}", suite.report));
+        lines.push(format!("report  {}", text::line(&suite.report)));
     }
     // In the title `:` and `,` separate, too.
     let title = escaped(&suite.heading()).replace(':', "%3A").replace(',', "%2C");
-    format!("::{level} title={title}::{}\n", escaped(&text.join("\n")))
+    format!("::{level} title={title}::{}\n", escaped(&lines.join("\n")))
 }
 
 /// Text on one line, as GitHub decodes it.
 fn escaped(text: &str) -> String {
-    text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
+    text::lines(text).replace('%', "%25").replace('\n', "%0A")
 }

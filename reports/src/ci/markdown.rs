@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use labrys_checker::verdict::Validity;
+use labrys_sanitize::text;
 
 use super::{Case, Suite, meaning};
-use crate::describe::plural;
+use crate::describe::{clean, plural};
 use crate::summary;
 
 /// Number of suites that are shown, of the valid ones and of the others.
@@ -42,7 +43,7 @@ pub fn markdown(suites: &[Suite]) -> String {
         let _ = writeln!(text, "### {}\n", summary::word(Validity::Valid));
         for suite in valid.iter().take(SUITES_SHOWN) {
             let cases = in_a_row(suite.valid());
-            let _ = writeln!(text, "- **{}**: {cases}{}", plain(&suite.name), links(suite, ". "));
+            let _ = writeln!(text, "- **{}**: {cases}{}", escape(&suite.name), links(suite, ". "));
         }
         if valid.len() > SUITES_SHOWN {
             let _ = writeln!(text, "- {} more", valid.len() - SUITES_SHOWN);
@@ -53,12 +54,11 @@ pub fn markdown(suites: &[Suite]) -> String {
 }
 
 fn section(text: &mut String, suite: &Suite) {
-    let _ = writeln!(text, "### {}\n", plain(&suite.heading()));
+    let _ = writeln!(text, "### {}\n", escape(&suite.heading()));
     for case in suite.problems().take(CASES_SHOWN) {
-        let _ = writeln!(text, "**{}**: {}\n", plain(&case.name()), plain(&case.reason));
+        let _ = writeln!(text, "**{}**: {}\n", escape(&case.name()), escape(&case.reason));
         if !case.evidence.is_empty() {
-            let fence = "`".repeat(longest_backticks(&case.evidence).max(2) + 1);
-            let _ = writeln!(text, "{fence}text\n{}\n{fence}\n", case.evidence);
+            let _ = writeln!(text, "{}", code_block("text", &case.evidence));
         }
     }
     let hidden = suite.problems().count().saturating_sub(CASES_SHOWN);
@@ -70,7 +70,7 @@ fn section(text: &mut String, suite: &Suite) {
         let _ = writeln!(text, "Valid: {valid}\n");
     }
     for case in suite.valid().filter(|case| !case.reason.is_empty()) {
-        let _ = writeln!(text, "{}\n", plain(&case.reason));
+        let _ = writeln!(text, "{}\n", escape(&case.reason));
     }
     let links = links(suite, "\n\n");
     if !links.is_empty() {
@@ -81,7 +81,7 @@ fn section(text: &mut String, suite: &Suite) {
 /// Valid cases in one line: what they say, or else their names.
 fn in_a_row<'c>(cases: impl Iterator<Item = &'c Case>) -> String {
     let words = cases.map(|case| if case.reason.is_empty() { case.name() } else { case.reason.clone() });
-    words.map(|words| plain(&words)).collect::<Vec<_>>().join(", ")
+    words.map(|words| escape(&words)).collect::<Vec<_>>().join(", ")
 }
 
 /// Where the report is, the seed, and how to repeat the run, each after `separator`.
@@ -94,7 +94,8 @@ fn links(suite: &Suite, separator: &str) -> String {
 }
 
 /// Text that Markdown shows as it is. `#4` would become a link to an issue, and `@name` a message to a person, so they are code.
-fn plain(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
+    let text = text::line(text);
     let mut plain = String::with_capacity(text.len());
     let mut letters = text.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -120,13 +121,21 @@ fn is_sign(letter: char) -> bool {
 
 /// Text as code within a line.
 fn code(text: &str) -> String {
-    match longest_backticks(text) {
+    let text = text::line(text);
+    match longest_backticks(&text) {
         0 => format!("`{text}`"),
         longest => {
             let fence = "`".repeat(longest + 1);
             format!("{fence} {text} {fence}")
         }
     }
+}
+
+/// Returns a fenced code block that `content` cannot close.
+pub(crate) fn code_block(language: &str, content: &str) -> String {
+    let fence = "`".repeat(longest_backticks(content).max(2) + 1);
+    let content: String = content.lines().map(|line| clean(line) + "\n").collect();
+    format!("{fence}{language}\n{content}{fence}\n")
 }
 
 fn longest_backticks(text: &str) -> usize {

@@ -5,7 +5,7 @@
 
 mod github;
 mod junit;
-mod markdown;
+pub(crate) mod markdown;
 mod sarif;
 
 use std::fmt::Write as _;
@@ -14,6 +14,7 @@ use std::path::Path;
 use labrys_checker::Linearizable;
 use labrys_checker::verdict::{CheckVerdict, Evidence, PartitionVerdict, Validity};
 use labrys_history::History;
+use labrys_sanitize::text;
 use serde::{Deserialize, Serialize};
 
 pub use github::annotations;
@@ -21,7 +22,7 @@ pub use junit::junit;
 pub use markdown::markdown;
 pub use sarif::sarif;
 
-use crate::describe::{LINEARIZABLE, clean, plural, shortened};
+use crate::describe::{LINEARIZABLE, display_name, plural, shortened, truncated};
 use crate::faults::faults;
 use crate::violations::{event_of, faults_before, key_text, place};
 use crate::{Inputs, counterexample, summary};
@@ -78,11 +79,11 @@ impl Suite {
     #[must_use]
     pub fn of(inputs: &Inputs<'_>, history: &Path, report: Option<&Path>) -> Suite {
         Suite {
-            name: clean(&inputs.run.name),
+            name: text::line(&inputs.run.name),
             file: history.display().to_string(),
-            report: report.map(|page| clean(&page.display().to_string())).unwrap_or_default(),
+            report: report.map(|page| text::line(page.display())).unwrap_or_default(),
             seed: inputs.run.seed.map(|seed| seed.to_string()).unwrap_or_default(),
-            command: clean(&inputs.run.command),
+            command: text::line(&inputs.run.command),
             cases: inputs.verdict.checks.iter().flat_map(|check| cases(check, inputs)).collect(),
         }
     }
@@ -94,7 +95,7 @@ impl Suite {
         let error = error.strip_prefix(name).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(error);
         let (reason, more) = error.split_once('\n').unwrap_or((error, ""));
         Suite {
-            name: clean(name),
+            name: text::line(name),
             cases: vec![Case::new("no verdict", "", None, reason, more)],
             ..Suite::default()
         }
@@ -120,7 +121,7 @@ impl Suite {
             Case::new(CHECKER, &format!("seed {seed}"), Some(*validity), reason, &repeat)
         });
         Suite {
-            name: clean(name),
+            name: text::line(name),
             cases: valid.into_iter().chain(others).collect(),
             file: config,
             ..Suite::default()
@@ -130,7 +131,7 @@ impl Suite {
     /// The results of a campaign with many runs. `file` describes it.
     #[must_use]
     pub fn of_campaign(name: &str, file: &Path, cases: Vec<Case>) -> Suite {
-        Suite { name: clean(name), file: file.display().to_string(), cases, ..Suite::default() }
+        Suite { name: text::line(name), file: file.display().to_string(), cases, ..Suite::default() }
     }
 
     /// The gravest validity of all cases; `None` if a case has no verdict.
@@ -165,7 +166,7 @@ impl Suite {
         let links = [("report", &self.report), ("seed", &self.seed), ("repeat", &self.command)]
             .into_iter()
             .filter(|(_, value)| !value.is_empty())
-            .map(|(what, value)| format!("{what}  {value}"))
+            .map(|(what, value)| format!("{what}  {}", text::line(value)))
             .collect::<Vec<_>>()
             .join("\n");
         let parts = [&case.reason, &case.evidence, &links];
@@ -181,13 +182,13 @@ impl Case {
     pub fn new(checker: &str, part: &str, validity: Option<Validity>, reason: &str, evidence: &str) -> Case {
         let is_unexplained = reason.is_empty() && validity != Some(Validity::Valid);
         let reason = if is_unexplained { "The checker gave no reason." } else { reason };
-        let evidence: Vec<String> = evidence.lines().map(clean).collect();
+        let evidence: Vec<String> = evidence.lines().map(text::line).collect();
         Case {
-            checker: clean(checker),
-            part: shortened(&clean(part), PART_LIMIT),
+            checker: display_name(checker),
+            part: shortened(part, PART_LIMIT),
             validity,
-            reason: shortened(&clean(&reason.replace('\n', " ")), REASON_LIMIT),
-            evidence: shortened(&evidence.join("\n"), EVIDENCE_LIMIT),
+            reason: shortened(&reason.replace('\n', " "), REASON_LIMIT),
+            evidence: truncated(&evidence.join("\n"), EVIDENCE_LIMIT),
             line: 1,
             is_known_failure: false,
         }

@@ -156,7 +156,7 @@ impl<'a> Scene<'a> {
             .into_iter()
             .map(|arrow| {
                 rows.touch(arrow.sent_ns);
-                let head_ns = arrow.arrived_ns.unwrap_or(arrow.sent_ns + 1).min(window.to_ns);
+                let head_ns = arrow.arrived_ns.unwrap_or(arrow.sent_ns.saturating_add(1)).min(window.to_ns);
                 let gap = if arrow.from < arrow.to { arrow.to } else { arrow.to + 1 };
                 // What has no words can share the place of something that has.
                 let row = if arrow.label.is_empty() { rows.touch(head_ns) } else { rows.take(head_ns, gap) };

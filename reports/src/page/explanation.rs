@@ -11,8 +11,8 @@ use super::sections::head;
 use super::{badge, key_fragment, operation_link};
 use crate::counterexample;
 use crate::cycle;
-use crate::describe::{count, plural, shortened};
-use crate::facts::Facts;
+use crate::describe::{count, display_name, plural, shortened};
+use crate::facts::{Facts, REASON_LIMIT};
 use crate::summary;
 use crate::violations::{Violation, faults_before, find};
 
@@ -60,13 +60,13 @@ pub(super) fn section(facts: &Facts<'_>) -> Markup {
 
 fn violation_article(facts: &Facts<'_>, violation: &Violation<'_>, open: bool) -> Markup {
     let reason = &violation.partition.reason;
-    let is_in_header = facts.reason().starts_with(reason);
+    let is_in_header = facts.is_main_reason(reason);
     html! {
         details.violation open[open] {
             summary {
                 @match &violation.key {
-                    Some(key) => { "Key " code { (shortened(key, 80)) } " is not " (violation.checker) },
-                    None => { "The history is not " (violation.checker) },
+                    Some(key) => { "Key " code { (shortened(key, 80)) } " is not " (display_name(violation.checker)) },
+                    None => { "The history is not " (display_name(violation.checker)) },
                 }
                 (summary::headline(violation.proof))
                 @if let Some(key) = &violation.key { " " a.show href=(key_fragment(key)) { "show in the timeline" } }
@@ -114,13 +114,15 @@ fn linearization(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
     let steps = &proof.longest_linearization;
     let hidden = steps.len().saturating_sub(STEPS_SHOWN);
     let first = hidden.saturating_sub(STEPS_LIMIT);
-    let numbered = |from: usize| (proof.omitted_steps + 1 + from as u64..).zip(&steps[from..]);
+    // The number of steps up to `position`, including those that the verdict omits.
+    let before = |position: usize| proof.omitted_steps.saturating_add(position as u64);
+    let numbered = |from: usize| (from + 1..).map(before).zip(&steps[from..]);
     html! {
         @if hidden > 0 {
             details {
-                summary { (plural(proof.omitted_steps + hidden as u64, "operation")) " before" }
-                @if proof.omitted_steps + first as u64 > 0 {
-                    p.soft { "The first " (count(proof.omitted_steps + first as u64)) " are not listed." }
+                summary { (plural(before(hidden), "operation")) " before" }
+                @if before(first) > 0 {
+                    p.soft { "The first " (count(before(first))) " are not listed." }
                 }
                 div.scroll { table {
                     thead { (head(&STEP)) }
@@ -156,7 +158,7 @@ fn who(facts: &Facts<'_>, index: u64, description: &str) -> Markup {
     let operation = &facts.operations[position];
     let begin_ns = operation.invoke_time_ns();
     html! {
-        td.number { (operation.process()) }
+        td.number { (display_name(operation.process())) }
         (words)
         td.times {
             (facts.times.time(begin_ns)) " – " (facts.times.end(operation.completion()))
@@ -203,7 +205,7 @@ fn configurations(proof: &NonLinearizable) -> Markup {
         @if !others.is_empty() {
             details.surviving {
                 summary {
-                    (plural(others.len() as u64 + surviving.omitted, "other configuration")) " possible at that moment ("
+                    (plural(surviving.omitted.saturating_add(others.len() as u64), "other configuration")) " possible at that moment ("
                     (crate::surviving::extent(surviving)) "), but #" (proof.operation) " cannot be linearized there either"
                 }
                 @for other in others {
@@ -231,7 +233,7 @@ fn other_evidence(facts: &Facts<'_>, check: &CheckVerdict) -> Markup {
             @if let Evidence::Anomaly(anomaly) = evidence { (anomaly_article(facts, anomaly)) }
             @if let Evidence::Broken { what, events } = evidence {
                 div.broken {
-                    p { strong { (check.checker) } ": " (shortened(what, 600)) }
+                    p { strong { (display_name(&check.checker)) } ": " (shortened(what, 600)) }
                     @if !events.is_empty() {
                         p.soft { "Events: " @for index in events.iter().take(100) { (event_link(facts, *index)) " " } }
                     }
@@ -246,7 +248,7 @@ fn anomaly_article(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
     let numbered = (1..).zip(&anomaly.transactions).take(STEPS_LIMIT);
     html! {
         details.violation open {
-            summary { (anomaly.name) " violates " (anomaly.violates.join(" and ")) }
+            summary { (summary::anomaly_title(anomaly)) }
             div.scroll { table {
                 thead { (head(&["transaction", "operation", "process", "micro-operations", "from – to"])) }
                 tbody { @for (number, transaction) in numbered { tr data-operation=(transaction.operation) {
@@ -261,7 +263,7 @@ fn anomaly_article(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
                 div.columns {
                     div.reasons {
                         ol { @for dependency in anomaly.dependencies.iter().take(STEPS_LIMIT) {
-                            li { (shortened(&dependency.reason, TEXT_LIMIT)) " " span.soft { "(" (dependency.kind) ")" } }
+                            li { (shortened(&dependency.reason, TEXT_LIMIT)) " " span.soft { "(" (display_name(&dependency.kind)) ")" } }
                         } }
                         p { "This is a contradiction." }
                     }
@@ -278,7 +280,7 @@ fn event_link(facts: &Facts<'_>, index: u64) -> Markup {
         @match facts.inputs.history.event(index) {
             _ if find(&facts.operations, index).is_some() => (operation_link(index)),
             Some(event) => a href=(format!("#t={}", event.time_ns)) {
-                (index) " (" (event.process) " " (event.f) " at " (facts.times.time(event.time_ns)) ")"
+                (index) " (" (display_name(&event.process)) " " (display_name(&event.f)) " at " (facts.times.time(event.time_ns)) ")"
             },
             None => span { (index) },
         }
@@ -291,14 +293,14 @@ fn undecided(facts: &Facts<'_>) -> Markup {
     html! {
         @for check in checks {
             div.undecided {
-                p { (badge(Validity::Unknown)) " " strong { (check.checker) } ": "
-                    @if check.reason.is_empty() { "the check gave no reason." } @else { (check.reason) } }
+                p { (badge(Validity::Unknown)) " " strong { (display_name(&check.checker)) } ": "
+                    @if check.reason.is_empty() { "the check gave no reason." } @else { (shortened(&check.reason, REASON_LIMIT)) } }
                 ul {
                     @for partition in check.partitions.iter().filter(|p| p.validity == Validity::Unknown).take(EXPLAINED) {
                         @let key = crate::violations::key_text(&partition.key);
                         li {
                             @if let Some(key) = &key { a href=(key_fragment(key)) { "key " (shortened(key, 60)) } ": " }
-                            (partition.reason)
+                            (shortened(&partition.reason, REASON_LIMIT))
                         }
                     }
                 }

@@ -12,7 +12,7 @@ use labrys_checker::verdict::Validity;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::columns;
-use crate::describe::clean;
+use crate::describe::shortened;
 use crate::facts::Facts;
 use crate::report::Rendered;
 use crate::summary;
@@ -29,7 +29,7 @@ const SCRIPT: [&str; 4] = [
 pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
     let run = facts.inputs.run;
     let verdict = facts.inputs.verdict;
-    let title = format!("{} {}", summary::word(verdict.validity), clean(&run.name));
+    let title = format!("{} {}", summary::word(verdict.validity), shortened(&run.name, 200));
     let page = html! {
         (DOCTYPE)
         html lang="en" {

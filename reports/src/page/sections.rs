@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use labrys_checker::Linearizable;
 use labrys_checker::invariants::KindCoverage;
 use labrys_checker::verdict::{CheckVerdict, Validity};
+use labrys_sanitize::text;
 use maud::{Markup, PreEscaped, html};
 
 use super::{badge, key_fragment, validity_class};
-use crate::describe::{LINEARIZABLE, Times, count, plural, shortened};
-use crate::facts::{Facts, KeyFacts};
+use crate::describe::{LINEARIZABLE, Times, count, display_name, plural, shortened};
+use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
 use crate::faults::Fault;
 use crate::summary::{self, milliseconds};
 
@@ -30,17 +31,17 @@ pub(super) fn headline(facts: &Facts<'_>) -> Markup {
     html! {
         header.(validity_class(verdict.validity)) {
             p.verdict role="status" { (summary::word(verdict.validity)) }
-            h1 { @if run.name.is_empty() { "Consistency report" } @else { (run.name) } }
+            h1 { @if run.name.is_empty() { "Consistency report" } @else { (shortened(&run.name, TEXT_LIMIT)) } }
             p.reason { (facts.reason()) }
             @if facts.violations.iter().any(|violation| violation.checker == Linearizable::NAME) { p.soft { (LINEARIZABLE) } }
             dl.repeat {
                 @if let Some(seed) = run.seed { dt { "Seed" } dd { code { (seed) } } }
-                @if !run.started.is_empty() { dt { "Started" } dd { time datetime=(run.started) { (run.started) } } }
+                @if !run.started.is_empty() { dt { "Started" } dd { time datetime=(display_name(&run.started)) { (display_name(&run.started)) } } }
                 dt { "Lasted" } dd { (facts.times.duration(facts.end_ns)) }
-                @for (what, address) in &run.files { dt { (what) } dd { a href=(address) { (address) } } }
+                @for (what, address) in &run.files { dt { (display_name(what)) } dd { a href=(text::line(address)) { (text::line(address)) } } }
                 @if !run.command.is_empty() {
                     dt { "Repeat" }
-                    dd { code #command { (run.command) } " " button #copy type="button" hidden { "Copy" } }
+                    dd { code #command { (text::line(&run.command)) } " " button #copy type="button" hidden { "Copy" } }
                 }
             }
         }
@@ -55,7 +56,7 @@ pub(super) fn configuration(facts: &Facts<'_>) -> Markup {
     html! {
         section #configuration {
             h2 { "Configuration" }
-            dl.pairs { @for (name, value) in pairs { div { dt { (name) } dd { (value) } } } }
+            dl.pairs { @for (name, value) in pairs { div { dt { (display_name(name)) } dd { (text::line(value)) } } } }
         }
     }
 }
@@ -79,7 +80,7 @@ fn functions(facts: &Facts<'_>) -> Markup {
     let row = |name: &str, outcomes: [u64; 3], latency_us: Option<&hdrhistogram::Histogram<u64>>| {
         let duration = |quantile: f64| match latency_us {
             Some(latency) if !latency.is_empty() => {
-                Times::Measured.duration(latency.value_at_quantile(quantile) * 1_000)
+                Times::Measured.duration(latency.value_at_quantile(quantile).saturating_mul(1_000))
             }
             _ => "–".to_owned(),
         };
@@ -103,15 +104,14 @@ fn functions(facts: &Facts<'_>) -> Markup {
 }
 
 fn checks(facts: &Facts<'_>) -> Markup {
-    let in_header = facts.reason();
     let row = |check: &CheckVerdict| {
         let invalid = check.partitions.iter().filter(|p| p.validity == Validity::Invalid).count() as u64;
         html! {
             tr {
-                th scope="row" { (check.checker) }
+                th scope="row" { (display_name(&check.checker)) }
                 td { (badge(check.validity)) }
                 td {
-                    @if check.reason != in_header { (check.reason) }
+                    @if !facts.is_main_reason(&check.reason) { (shortened(&check.reason, REASON_LIMIT)) }
                     @if check.partitions.iter().any(|partition| !partition.key.is_null()) {
                         " " span.soft { "(" (plural(check.partitions.len() as u64, "key")) ", " (count(invalid)) " invalid)" }
                     }
@@ -138,7 +138,7 @@ fn statistics(check: &CheckVerdict) -> Markup {
         @if !check.statistics.is_empty() {
             details { summary { "Statistics" }
                 dl.pairs.small {
-                    @for (name, value) in &check.statistics { div { dt { (name) } dd { (shortened(&value.to_string(), 400)) } } }
+                    @for (name, value) in &check.statistics { div { dt { (display_name(name)) } dd { (shortened(&value.to_string(), 400)) } } }
                 }
             }
         }
@@ -155,7 +155,7 @@ fn faults(facts: &Facts<'_>) -> Markup {
         };
         html! {
             tr {
-                th scope="row" { (fault.kind) }
+                th scope="row" { (display_name(&fault.kind)) }
                 td { (shortened(&fault.what, TEXT_LIMIT)) }
                 td.number { a href=(format!("#t={}-{}", fault.apply_ns, end_ns)) { (facts.times.time(fault.apply_ns)) } }
                 td.number { (facts.times.duration(end_ns.saturating_sub(fault.apply_ns)))
@@ -178,7 +178,7 @@ fn coverage(facts: &Facts<'_>) -> Markup {
     let row = |(kind, of_kind): (&String, &KindCoverage)| {
         html! {
             tr {
-                th scope="row" { (kind) }
+                th scope="row" { (display_name(kind)) }
                 td.number { @if of_kind.planned > 0 { (count(of_kind.planned)) } }
                 td.number { (count(of_kind.applied))
                     @if of_kind.not_injected > 0 { " (" (count(of_kind.not_injected)) " not injected)" } }
@@ -356,8 +356,8 @@ pub(super) fn versions(facts: &Facts<'_>) -> Markup {
         section #versions {
             h2 { "Versions" }
             dl.pairs {
-                @for (name, version) in &facts.inputs.run.versions { div { dt { (name) } dd { (version) } } }
-                div { dt { "checked by" } dd { "Labrys " (verdict.labrys_version) ", verdict schema " (verdict.schema) } }
+                @for (name, version) in &facts.inputs.run.versions { div { dt { (display_name(name)) } dd { (shortened(version, TEXT_LIMIT)) } } }
+                div { dt { "checked by" } dd { "Labrys " (display_name(&verdict.labrys_version)) ", verdict schema " (verdict.schema) } }
                 div { dt { "rendered by" } dd { "Labrys " (env!("CARGO_PKG_VERSION")) } }
             }
         }

@@ -3,6 +3,7 @@
 mod browser;
 mod ci;
 mod cycle;
+mod hostile;
 mod lamport;
 mod page;
 mod summary;

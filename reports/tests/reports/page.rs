@@ -7,6 +7,7 @@ use labrys_checker::verdict::{
 use labrys_history::{Event, EventKind, History, Process, Value};
 use labrys_reports::report::{self, Rendered};
 use labrys_reports::{Inputs, RunDescription};
+use labrys_sanitize::text::clean;
 
 use crate::support::{check, key, large_run, run};
 
@@ -133,7 +134,7 @@ fn an_undecided_check_without_partitions_gives_its_reason() {
 }
 
 /// A history and a verdict in which everything that can be text is hostile.
-fn hostile_run() -> (History, Verdict, RunDescription) {
+pub fn hostile_run() -> (History, Verdict, RunDescription) {
     let text = || Value::from(HOSTILE);
     let mut invoke = Event::new(0, 1_000, Process::Client(0), EventKind::Invoke, HOSTILE, text());
     invoke.key = Some(text());
@@ -212,8 +213,8 @@ fn hostile_text_stays_text() {
     let begin = page.find("id=\"timeline-data\">").unwrap() + "id=\"timeline-data\">".len();
     let end = begin + page[begin..].find("</script>").unwrap();
     let data: serde_json::Value = serde_json::from_str(&page[begin..end]).unwrap();
-    assert_eq!(data["functions"][0], HOSTILE);
-    assert_eq!(data["keys"][0].as_str().unwrap(), Value::from(HOSTILE).to_string());
+    assert_eq!(data["functions"][0], clean(HOSTILE));
+    assert_eq!(data["keys"][0].as_str().unwrap(), clean(&Value::from(HOSTILE).to_string()));
 }
 
 #[test]

@@ -79,6 +79,9 @@ impl Results {
             path.display(),
             results.shard_count
         );
+        for name in results.campaigns.keys() {
+            labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg).with_context(in_file)?;
+        }
         let directory = fs::canonicalize(directory).with_context(in_file)?;
         for path in results.paths() {
             *path = directory.join(&*path);
