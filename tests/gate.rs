@@ -215,14 +215,17 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     let _server = start_nats(&program, directory, port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
     let (worker_log, submit_log) = (directory.join("worker.log"), directory.join("submit.log"));
-    fs::write(directory.join("small.toml"), "testbed = 'sim'\ntime-limit = '2s'\nnemesis = ['none']").unwrap();
+    fs::write(directory.join("small.toml"), "testbed = 'sim'\ntime-limit = '2s'\nnemesis = ['none']")
+        .unwrap();
     let mut submit = start(directory, &format!("submit small.toml --seeds 1 {queue}"), &submit_log);
 
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let server = async_nats::jetstream::new(async_nats::connect(format!("127.0.0.1:{port}")).await.unwrap());
+        let server =
+            async_nats::jetstream::new(async_nats::connect(format!("127.0.0.1:{port}")).await.unwrap());
         let gate = tokio::task::block_in_place(|| {
             eventually(60, "the gate waits for results", || {
-                let find = async { server.get_stream("labrys").await.ok()?.consumer_names().next().await?.ok() };
+                let find =
+                    async { server.get_stream("labrys").await.ok()?.consumer_names().next().await?.ok() };
                 tokio::runtime::Handle::current().block_on(find).ok_or("no consumer yet")
             })
         });
@@ -239,7 +242,11 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     for log in [&worker_log, &submit_log] {
         eventually(60, "two messages are set aside", || {
             let text = fs::read_to_string(log).unwrap();
-            if text.matches("set aside a malformed message (moved to").count() == 2 { Ok(()) } else { Err(text) }
+            if text.matches("set aside a malformed message (moved to").count() == 2 {
+                Ok(())
+            } else {
+                Err(text)
+            }
         });
     }
     let status = eventually(60, "the result", || submit.0.try_wait().unwrap().ok_or("still running"));

@@ -140,6 +140,14 @@ impl RunDirectory {
         write_whole(&self.verdict(), &text)
     }
 
+    /// Overwrites secrets with asterisks in the files at or below `path`, except in those that have placeholders instead.
+    pub fn mask_secrets(&self, path: &Path) -> Result<()> {
+        let concealed = [self.config(), self.campaign(), self.nemesis_journal()];
+        let masked =
+            labrys_sanitize::secrets::mask_files(path, |file| concealed.iter().any(|other| other == file));
+        masked.context("secrets may remain in the run directory")
+    }
+
     /// Reads `verdict.json`. It is not there if the run was killed before it was checked.
     pub fn read_verdict(&self) -> Result<Verdict> {
         let path = self.verdict();

@@ -79,6 +79,26 @@ pub async fn run(
     progress: watch::Sender<Progress>,
     stop: &Stop,
 ) -> Result<RunOutcome> {
+    let ran = run_unmasked(config, system, namespaces, directory, progress, stop).await;
+    // Nodes and clients write their own logs, which can only be masked once they have stopped.
+    match (ran, tokio::task::block_in_place(|| directory.mask_secrets(directory.path()))) {
+        (ran, Ok(())) => ran,
+        (Ok(mut outcome), Err(unmasked)) => {
+            outcome.warnings.push(format!("{unmasked:#}"));
+            Ok(outcome)
+        }
+        (Err(error), Err(unmasked)) => Err(error.context(format!("{unmasked:#}"))),
+    }
+}
+
+async fn run_unmasked(
+    config: &TestConfig,
+    system: &System,
+    namespaces: Option<&TestNamespaces>,
+    directory: &RunDirectory,
+    progress: watch::Sender<Progress>,
+    stop: &Stop,
+) -> Result<RunOutcome> {
     tracing::info!("{}", Phase::SettingUp);
     progress.send_modify(|progress| progress.phase = Phase::SettingUp);
     let mut rig = tokio::task::block_in_place(|| Rig::build(config, system, namespaces, directory))?;
@@ -156,13 +176,20 @@ async fn run_on(
     stage.close(&rig.cluster).await?;
 
     enter(Phase::Checking);
+    // Before the check, because a verdict quotes errors, and a secret that it truncates could not be found any more.
+    tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
     let (checked_config, checked_directory) = (config.clone(), directory.clone());
     let checked =
         tokio::task::spawn_blocking(move || check_recorded_run(&checked_config, &checked_directory));
     let mut verdict = checked.await??;
     if let Some(error) = &unhealed {
         // Whoever reads the verdict later must not find a valid one of a run that failed.
-        verdict = with_finding(verdict, "faults-undone", Validity::Unknown, format!("{error:#}"));
+        verdict = with_finding(
+            verdict,
+            "faults-undone",
+            Validity::Unknown,
+            labrys_sanitize::secrets::mask(&format!("{error:#}")),
+        );
     }
     if let Some(violation) = stopped_early.as_ref().filter(|_| verdict.validity == Validity::Valid) {
         let reason =

@@ -18,6 +18,7 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use labrys_sanitize::secrets;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -173,7 +174,7 @@ impl Journal {
     /// The file cannot be written; the entry does not count then, even if parts of it are there.
     pub fn append(&mut self, entry: &Entry) -> Result<(), JournalError> {
         let write = |journal: &mut Journal| -> std::io::Result<u64> {
-            let line = lines::render(entry)?;
+            let line = lines::render(&rewritten(entry, secrets::conceal)?)?;
             journal.file.set_len(journal.end_bytes)?;
             journal.file.seek(SeekFrom::Start(journal.end_bytes))?;
             journal.file.write_all(line.as_bytes())?;
@@ -213,10 +214,25 @@ pub fn read_journal(path: &Path) -> Result<JournalState, JournalError> {
     parse(path, &content)
 }
 
+/// Returns `entry` with `rewrite` applied to its strings, which keeps secrets out of the file.
+fn rewritten(entry: &Entry, mut rewrite: impl FnMut(&str) -> String) -> serde_json::Result<Entry> {
+    let original = serde_json::to_value(entry)?;
+    let mut json = original.clone();
+    secrets::rewrite_strings(&mut json, &mut rewrite);
+    // The first entry only locates the hosts, and must stay usable without the secrets.
+    if json == original || matches!(entry, Entry::Run(_)) {
+        Ok(entry.clone())
+    } else {
+        serde_json::from_value(json)
+    }
+}
+
 fn parse(path: &Path, content: &[u8]) -> Result<JournalState, JournalError> {
     let mut state = JournalState::default();
     for entry in lines::parse_whole(path, content)? {
-        match entry {
+        // `labrys heal` may not have the secrets, and does not need them.
+        let reveal = |text: &str| secrets::reveal(text).unwrap_or_else(|_| text.to_owned());
+        match rewritten(&entry, reveal).map_err(|error| FileError::new(path, error))? {
             Entry::Run(run) => state.run = Some(run),
             _ if state.run.is_none() => {
                 return Err(FileError::new(path, "it does not begin with a run").into());

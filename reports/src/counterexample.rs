@@ -154,7 +154,11 @@ pub fn markdown(title: &str, verdict: &Verdict, history: &History) -> std::io::R
         minimal.operations.iter().any(|operation| operation.operation == candidate.operation)
     };
     for candidate in proof.candidates.iter().filter(of_it) {
-        let _ = writeln!(text, "- {}", escape(&format!("#{} {}: {}", candidate.operation, candidate.description, candidate.reason)));
+        let _ = writeln!(
+            text,
+            "- {}",
+            escape(&format!("#{} {}: {}", candidate.operation, candidate.description, candidate.reason))
+        );
     }
     let _ = writeln!(text, "\n{}", code_block("clojure", &edn(minimal, history)?));
     Ok(Some(text))

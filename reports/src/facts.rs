@@ -127,7 +127,8 @@ impl<'a> Facts<'a> {
             gravest.map(|check| check.reason.as_str()).filter(|text| !text.is_empty()).collect();
         match (verdict.validity, reasons.first()) {
             (Validity::Valid, _) => {
-                let names: Vec<String> = verdict.checks.iter().map(|check| display_name(&check.checker)).collect();
+                let names: Vec<String> =
+                    verdict.checks.iter().map(|check| display_name(&check.checker)).collect();
                 format!("Every check passed: {}.", names.join(", "))
             }
             (_, Some(reason)) => (*reason).to_owned(),

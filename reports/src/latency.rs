@@ -145,7 +145,8 @@ fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
         let window = windows.entry(operation.invoke_time_ns() / window_ns).or_insert_with(histogram);
         window.saturating_record(latency_us.max(1));
     }
-    let middle = |number: u64| seconds((number * window_ns).saturating_add(window_ns / 2)).min(seconds(facts.end_ns));
+    let middle =
+        |number: u64| seconds((number * window_ns).saturating_add(window_ns / 2)).min(seconds(facts.end_ns));
     QUANTILES.map(|(quantile, _)| {
         let value = |window: &hdrhistogram::Histogram<u64>| window.value_at_quantile(quantile) as f64 / 1e3;
         windows.iter().map(|(number, window)| (middle(*number), value(window))).collect()

@@ -439,7 +439,8 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         let _ = write!(out, "  {:width$} {}", display_name(name), counts.join(" "));
         if function.outcomes[0] > 0 && facts.times == Times::Measured {
             let [median, high] = [0.5, 0.99].map(|quantile| {
-                Times::Measured.duration(function.latency_us.value_at_quantile(quantile).saturating_mul(1_000))
+                Times::Measured
+                    .duration(function.latency_us.value_at_quantile(quantile).saturating_mul(1_000))
             });
             let _ = write!(out, "   median {median}, 99 % below {high}");
         }

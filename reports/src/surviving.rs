@@ -25,7 +25,8 @@ pub(crate) fn linearized(configuration: &Configuration) -> String {
     let name = |index: &u64| format!("#{index}");
     let in_flight: Vec<String> = configuration.linearized.iter().map(name).collect();
     let crashed: Vec<String> = configuration.crashed.iter().rev().take(NAMED).rev().map(name).collect();
-    let more = configuration.omitted_crashed.saturating_add((configuration.crashed.len() - crashed.len()) as u64);
+    let more =
+        configuration.omitted_crashed.saturating_add((configuration.crashed.len() - crashed.len()) as u64);
     let mut words = if in_flight.is_empty() {
         "no operation in flight linearized".to_owned()
     } else {

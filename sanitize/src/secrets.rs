@@ -107,6 +107,21 @@ pub fn mask(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
+/// Applies [`mask`] to each write. It suits a logger, which writes one whole record of text at a time.
+#[derive(Debug)]
+pub struct MaskingWriter<W>(pub W);
+
+impl<W: io::Write> io::Write for MaskingWriter<W> {
+    fn write(&mut self, record: &[u8]) -> io::Result<usize> {
+        self.0.write_all(mask(&String::from_utf8_lossy(record)).as_bytes())?;
+        Ok(record.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
 /// Applies [`mask`] in place to every regular file at or below `path`, except those for which `skip` returns true.
 ///
 /// Offsets do not change, so the files may be binary, or open for appending. Takes time linear in their size.
@@ -242,7 +257,7 @@ fn password_before_host(url: &[u8]) -> Option<Range<usize>> {
 }
 
 fn password_in_query(url: &[u8]) -> Option<Range<usize>> {
-    let start = memmem::find(url, "password=")? + "password=".len();
+    let start = memmem::find(url, b"password=")? + "password=".len();
     let length = url[start..].iter().take_while(|byte| !b"&;'".contains(byte)).count();
     Some(start..start + length)
 }

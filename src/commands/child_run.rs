@@ -141,7 +141,7 @@ fn result_of(arguments: &[String], seed: u64, out: &Path) -> anyhow::Result<RunR
     command.arg("test").args(arguments);
     command.args(["--seed", &seed.to_string(), "--json", "--out"]).arg(out).stdin(Stdio::null());
     // Its verdict is for this command, not for the pipeline.
-    command.env_remove(GITHUB);
+    command.env_remove(GITHUB).envs(labrys_sanitize::secrets::environment());
     let output = command.output().context("starting labrys test")?;
     if !matches!(output.status.code(), Some(0..=2)) {
         let stderr = String::from_utf8_lossy(&output.stderr);

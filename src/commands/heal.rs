@@ -89,7 +89,9 @@ pub fn run(arguments: &Arguments) -> Outcome {
 /// Lists the hosts of a foreign journal, and fails unless the user agrees to connect to them.
 fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Failure> {
     let inventory = &config.inventory;
-    eprintln!("This machine did not write the run's journal. Healing uploads Labrys to these hosts and runs it there:");
+    eprintln!(
+        "This machine did not write the run's journal. Healing uploads Labrys to these hosts and runs it there:"
+    );
     for machine in &inventory.machines {
         let user = machine.user.as_ref().or(inventory.user.as_ref());
         let details = [

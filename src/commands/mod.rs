@@ -64,7 +64,10 @@ pub fn describe_run(config: &TestConfig, directory: &RunDirectory) -> RunDescrip
         started: directory.started(),
         seed: Some(config.seed.0),
         // Seen from here, the run directory is where it is among the artifacts of a pipeline.
-        command: format!("labrys test {}", shlex::try_quote(&from_here(directory.config())).unwrap_or_default()),
+        command: format!(
+            "labrys test {}",
+            shlex::try_quote(&from_here(directory.config())).unwrap_or_default()
+        ),
         concurrency: Some(config.threads() as u64),
         configuration: table.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
         versions: vec![

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::SystemTime;
 
 use anyhow::Context;
@@ -20,6 +21,7 @@ use labrys_history::{ReadOptions, read_history};
 use labrys_nemesis::{Fault, FaultKind, Scheduled};
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, report, summary};
+use labrys_sanitize::secrets::MaskingWriter;
 use labrys_seed::Seed;
 use labrys_systems::reference_store;
 use serde_json::json;
@@ -358,7 +360,8 @@ fn start_log(directory: &RunDirectory) -> Result<(), Failure> {
     // Not `EnvFilter`, which brings an engine for regular expressions.
     let chosen = std::env::var("RUST_LOG").ok().and_then(|text| text.parse().ok());
     let targets: Targets = chosen.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
-    let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(file);
+    let lines =
+        tracing_subscriber::fmt::layer().with_ansi(false).with_writer(Mutex::new(MaskingWriter(file)));
     let subscriber = tracing_subscriber::registry().with(lines).with(targets);
     subscriber.try_init().map_err(|error| Failure::environment(anyhow::anyhow!("{error}")))
 }

@@ -199,7 +199,8 @@ fn protocol_of(
 
 /// The configuration of a test with these options, and its system, which may have other defaults. `fresh_seed` is used if there is no other.
 /// With the option `swarm`, the seed draws what neither the user nor the system sets.
-pub fn resolve(mut options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, System), ConfigError> {
+pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, System), ConfigError> {
+    let mut options = options.with_secrets_revealed()?;
     let system = find(options.system.as_ref().unwrap_or(&TestConfig::defaults().system))?;
     if options.testbed.as_deref() == Some(ATTACHED) {
         // A running cluster has its own size, and faults only if somebody asks for them.
@@ -208,6 +209,7 @@ pub fn resolve(mut options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
     let mut options = options.or(system.description.defaults.clone());
+    system.description.register_secrets(&options)?;
     let draws_faults = options.swarm == Some(true) && options.nemesis.is_none() && options.faults.is_none();
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);

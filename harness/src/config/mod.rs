@@ -19,6 +19,7 @@ mod commands;
 mod concurrency;
 mod disk;
 mod faults;
+mod secrets;
 mod simulation;
 pub mod swarm;
 
@@ -133,8 +134,9 @@ macro_rules! options {
                 let option = joined(self.system_options(), other.system_options());
                 let simulation = self.simulation_options().or(other.simulation_options());
                 let swarm = self.swarm.or(other.swarm);
+                let secret = joined(self.secret.clone(), other.secret.clone());
                 let rest = TestOptions { $($field: self.$field.or(other.$field),)+ ..TestOptions::default() };
-                TestOptions { option, simulation, swarm, ..rest }
+                TestOptions { option, secret, simulation, swarm, ..rest }
             }
 
             /// The complete configuration, checked. `fresh_seed` is used if none was given. Nothing is drawn here: [`swarm::drawn`] comes before.
@@ -245,6 +247,8 @@ options! {
     [value_name = "NAME|PATH"] system [was "db"]: String = |_| DEFAULT_SYSTEM.to_owned();
     /// Option of the system under test, e.g. read-mode=lease; repeatable. `labrys system show NAME` lists them
     [value_name = "NAME=VALUE"] option [was "store-option"]: Vec<String> = |_| Vec::new();
+    /// Option or environment variable whose value must not appear in the files and output of the run; repeatable. See SECURITY.md
+    [value_name = "NAME"] secret: Vec<String> = |_| Vec::new();
     /// Directory in which the run directories are created
     [value_name = "DIR"] out: PathBuf = |_| PathBuf::from("labrys-runs");
     /// How long a client waits for an answer. For the final reads of real nodes, it waits at least 2 s
@@ -327,7 +331,8 @@ impl TestOptions {
 
     /// As the text of a campaign file. For options that [`TestOptions::resolve`] accepts: it refuses what TOML cannot say.
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).unwrap_or_else(|error| unreachable!("valid options are always TOML: {error}"))
+        secrets::to_concealed_toml(self)
+            .unwrap_or_else(|error| unreachable!("valid options are always TOML: {error}"))
     }
 }
 
@@ -374,7 +379,8 @@ impl TestConfig {
 
     pub fn to_toml(&self) -> String {
         // Every field is a plain value, which TOML can say.
-        toml::to_string(self).unwrap_or_else(|error| unreachable!("a configuration is always TOML: {error}"))
+        secrets::to_concealed_toml(self)
+            .unwrap_or_else(|error| unreachable!("a configuration is always TOML: {error}"))
     }
 
     pub fn availability(&self) -> Available {

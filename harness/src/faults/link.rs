@@ -39,6 +39,7 @@ impl NemesisProcess {
         let log = std::fs::File::create(directory.nemesis_log())?;
         let mut command = Command::new("/proc/self/exe");
         command.args(["nemesis-process", "--setup"]).arg(directory.nemesis_setup()).stderr(log);
+        command.envs(labrys_sanitize::secrets::environment());
         Ok(NemesisProcess::spawn(command, ANSWERS_WITHIN)?)
     }
 

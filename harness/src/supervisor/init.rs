@@ -144,6 +144,7 @@ fn start_harness(plan: &InitPlan) -> Result<Pid, Failed> {
     let mut command = Command::new("/proc/self/exe");
     command
         .args(&plan.arguments)
+        .envs(labrys_sanitize::secrets::environment())
         .env(MARKER_VARIABLE, &plan.marker)
         .env("PATH", process::path_with_system_directories());
     if let Some(name) = std::env::args_os().next() {

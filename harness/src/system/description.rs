@@ -37,6 +37,9 @@ pub struct Description {
     /// Additions to the environment of the node.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
+    /// Options and environment variables whose values must not appear in the files and output of a run.
+    #[serde(default)]
+    pub secrets: Vec<String>,
     /// Where clients reach a node.
     pub port: u16,
     /// The clients: a built-in protocol, or the command of a program.

@@ -20,6 +20,7 @@ mod offset;
 mod processes;
 mod program;
 mod protocol;
+mod secrets;
 pub mod trial;
 mod variables;
 mod wait;

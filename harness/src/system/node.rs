@@ -165,7 +165,7 @@ pub(super) fn daemon_spec(
         }
     }
     let arguments = variables.fill_line(&description.start[1..]);
-    Ok(DaemonSpec {
+    let spec = DaemonSpec {
         program: program(system, directory, needs),
         args: arguments.into_iter().chain(extra.iter().cloned()).collect(),
         env,
@@ -175,7 +175,10 @@ pub(super) fn daemon_spec(
         commands,
         data_directory: Some(data_directory(directory, needs)),
         disk_file: needs.disk_faults.then(|| disks::command_file(directory)),
-    })
+    };
+    // The nemesis writes the spec to its journal, and conceals only registered secrets there.
+    labrys_sanitize::secrets::register_url_passwords(&serde_json::to_string(&spec).unwrap_or_default());
+    Ok(spec)
 }
 
 fn clock_means(directory: &Path, clock: &NodeClock) -> ClockMeans {

@@ -26,7 +26,9 @@ fn poison() -> String {
 fn leaves(value: &Value, pointer: &str) -> Vec<String> {
     let below = |name: String, child| leaves(child, &format!("{pointer}/{name}"));
     match value {
-        Value::Array(items) => items.iter().enumerate().take(3).flat_map(|(n, item)| below(n.to_string(), item)).collect(),
+        Value::Array(items) => {
+            items.iter().enumerate().take(3).flat_map(|(n, item)| below(n.to_string(), item)).collect()
+        }
         Value::Object(fields) => fields.iter().flat_map(|(name, field)| below(name.clone(), field)).collect(),
         _ => vec![pointer.to_owned()],
     }
@@ -90,7 +92,8 @@ fn assert_safe(inputs: &Inputs<'_>) {
         assert!(!text.contains(&"Z".repeat(2_000)), "{name} has a long value");
         assert!(!text.starts_with('<') || !text.contains("<b>"), "{name} has injected markup");
     }
-    let page = counterexample::markdown(&poison(), inputs.verdict, inputs.history).unwrap().unwrap_or_default();
+    let page =
+        counterexample::markdown(&poison(), inputs.verdict, inputs.history).unwrap().unwrap_or_default();
     assert!(!page.contains('\u{1b}') && !page.contains("\n::x"));
 }
 
@@ -100,7 +103,11 @@ fn hostile_strings_in_a_verdict_and_a_description() {
     let (verdict, description) = (poisoned(&run.verdict, string), poisoned(&run.description, string));
     assert_safe(&Inputs { history: &run.history, verdict: &verdict, run: &description });
     let (history, verdict, description) = crate::page::hostile_run();
-    assert_safe(&Inputs { history: &history, verdict: &poisoned(&verdict, string), run: &poisoned(&description, string) });
+    assert_safe(&Inputs {
+        history: &history,
+        verdict: &poisoned(&verdict, string),
+        run: &poisoned(&description, string),
+    });
 }
 
 #[test]

@@ -160,7 +160,10 @@ async fn performed(
 ) -> RunResult {
     let (seed, run) = (run.seed, run.clone());
     if message.info().is_ok_and(|info| info.delivered > MOST_WORKERS) {
-        return RunResult::failed(seed, &anyhow!("{MOST_WORKERS} workers have begun it, and none has ended it"));
+        return RunResult::failed(
+            seed,
+            &anyhow!("{MOST_WORKERS} workers have begun it, and none has ended it"),
+        );
     }
     let mut running = tokio::task::spawn_blocking(move || perform(&run));
     let mut confirmations = interval(CONFIRMED_WITHIN / 4);
@@ -235,7 +238,8 @@ impl Queue {
     async fn reject(&self, message: &Message, problem: &str) {
         let subject = format!("{STREAM}.{}.rejected", gate_of(message));
         let copied = self.store(&subject, PublishMessage::build().payload(message.payload.clone())).await;
-        let copy = copied.map_or_else(|error| format!("not kept: {error}"), |()| format!("moved to {subject}"));
+        let copy =
+            copied.map_or_else(|error| format!("not kept: {error}"), |()| format!("moved to {subject}"));
         eprintln!(
             "labrys: warning: set aside a malformed message ({}): {}. Check that all machines run the same version of Labrys",
             text::line(copy),

@@ -1,0 +1,46 @@
+//! Secrets in a configuration. In memory it has their values; as TOML it has placeholders (see [`labrys_sanitize::secrets`]).
+
+use labrys_sanitize::secrets;
+use serde::Serialize;
+
+use super::{ConfigError, TestOptions, invalid};
+
+impl TestOptions {
+    /// Replaces each placeholder with its secret from the environment.
+    ///
+    /// # Errors
+    /// A placeholder names a variable that is not set.
+    pub fn with_secrets_revealed(self) -> Result<TestOptions, ConfigError> {
+        // `resolve` reports options that TOML cannot represent.
+        let Ok(original) = toml::Value::try_from(&self) else { return Ok(self) };
+        let mut revealed = original.clone();
+        for text in strings(&mut revealed) {
+            *text = secrets::reveal(text).map_err(|problem| invalid("--secret", problem))?;
+        }
+        if revealed == original {
+            return Ok(self);
+        }
+        revealed.try_into().map_err(|error| invalid("--secret", error.to_string()))
+    }
+}
+
+/// Serializes a configuration with placeholders for its secrets, including the passwords of URLs.
+pub(super) fn to_concealed_toml(config: &impl Serialize) -> Result<String, toml::ser::Error> {
+    let original = toml::Value::try_from(config)?;
+    let mut concealed = original.clone();
+    for text in strings(&mut concealed) {
+        secrets::register_url_passwords(text);
+        *text = secrets::conceal(text);
+    }
+    // A `toml::Value` does not keep the order of the fields.
+    if concealed == original { toml::to_string(config) } else { toml::to_string(&concealed) }
+}
+
+fn strings(value: &mut toml::Value) -> Vec<&mut String> {
+    match value {
+        toml::Value::String(text) => vec![text],
+        toml::Value::Array(items) => items.iter_mut().flat_map(strings).collect(),
+        toml::Value::Table(fields) => fields.iter_mut().flat_map(|(_, field)| strings(field)).collect(),
+        _ => Vec::new(),
+    }
+}
