@@ -19,7 +19,8 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use labrys_harness::config::{SIMULATOR, TestConfig, swarm};
+use labrys_harness::config::{SIMULATOR, TestConfig};
+use labrys_harness::swarm;
 use labrys_simulator::is_in_store;
 
 use crate::commands::processes;

@@ -3,7 +3,6 @@
 //! Every probe does what a run does: it adds a rule, creates a namespace or mounts a disk, and undoes that. The probes run in the namespaces of
 //! a test, so nothing of them remains. They are data; the command line prints them.
 
-use std::fmt;
 use std::fs::OpenOptions;
 use std::net::{AddrParseError, IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -11,119 +10,18 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock};
 
 use labrys_nemesis::{DiskKind, Family, Host, find_libfaketime, try_partition};
+use labrys_testbed::LocalHost;
+use labrys_testbed::disks::{self, Disks};
+use labrys_testbed::probe::{
+    Diagnosis, ProbeResult, UNUSED_ADDRESS, degraded, enough, missing, not_tested, probe,
+};
+use labrys_testbed::supervisor::{NoNamespaces, TestNamespaces};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::statvfs::statvfs;
-use serde::{Deserialize, Serialize};
 
 use crate::config::{NETNS, SIMULATOR};
 use crate::memory::mount_point;
-use crate::supervisor::{NoNamespaces, TestNamespaces};
 use crate::system::{System, find_programs};
-use crate::testbed::LocalHost;
-use crate::testbed::disks::{self, Disks};
-
-/// Result of a probe.
-#[allow(missing_docs, reason = "the names say it")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum ProbeStatus {
-    Ok,
-    Degraded,
-    Missing,
-    /// The probe did not run, because something that it needs is missing.
-    NotTested,
-}
-
-impl fmt::Display for ProbeStatus {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.pad(match self {
-            ProbeStatus::Ok => "ok",
-            ProbeStatus::Degraded => "degraded",
-            ProbeStatus::Missing => "missing",
-            ProbeStatus::NotTested => "not tested",
-        })
-    }
-}
-
-/// One requirement, and whether this machine meets it.
-#[allow(missing_docs, reason = "the names say it")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Probe {
-    pub name: String,
-    /// What needs it.
-    pub purpose: String,
-    /// Whether `labrys test` needs it with its default options.
-    pub needed: bool,
-    pub status: ProbeStatus,
-    pub detail: String,
-    /// How to fix the problem, if there is one.
-    pub fix: Option<String>,
-}
-
-/// All probes of a machine.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Diagnosis {
-    /// The probes, in the order in which they ran.
-    pub probes: Vec<Probe>,
-}
-
-impl Diagnosis {
-    /// Whether `labrys test` can run with its default options.
-    pub fn can_run_tests(&self) -> bool {
-        let fails = |probe: &Probe| matches!(probe.status, ProbeStatus::Missing | ProbeStatus::NotTested);
-        !self.probes.iter().any(|probe| probe.needed && fails(probe))
-    }
-
-    /// Names of the requirements that `labrys test` needs and that are missing.
-    pub fn missing(&self) -> Vec<&str> {
-        let missing = self.probes.iter().filter(|probe| probe.needed && probe.status == ProbeStatus::Missing);
-        missing.map(|probe| probe.name.as_str()).collect()
-    }
-
-    /// 0 if `labrys test` can run, otherwise 255: the environment is the problem.
-    pub fn exit_code(&self) -> u8 {
-        if self.can_run_tests() { 0 } else { 255 }
-    }
-}
-
-/// Detail of a probe that succeeded, or the problem.
-pub(crate) type ProbeResult = Result<String, Problem>;
-
-pub(crate) struct Problem {
-    pub(crate) status: ProbeStatus,
-    pub(crate) detail: String,
-    /// Empty if no fix is known.
-    pub(crate) fix: String,
-}
-
-pub(crate) fn missing(detail: impl Into<String>, fix: impl Into<String>) -> Problem {
-    Problem { status: ProbeStatus::Missing, detail: detail.into(), fix: fix.into() }
-}
-
-pub(crate) fn degraded(detail: impl Into<String>, fix: impl Into<String>) -> Problem {
-    Problem { status: ProbeStatus::Degraded, detail: detail.into(), fix: fix.into() }
-}
-
-pub(crate) fn not_tested(detail: impl Into<String>) -> Problem {
-    Problem { status: ProbeStatus::NotTested, detail: detail.into(), fix: String::new() }
-}
-
-/// Whether there is so much of something that a run can be made, and that it can be a long one.
-pub(crate) fn enough(amount: u64, (least, plenty): (u64, u64), detail: String, fix: &str) -> ProbeResult {
-    match amount {
-        _ if amount >= plenty => Ok(detail),
-        _ if amount >= least => Err(degraded(detail, fix)),
-        _ => Err(missing(detail, fix)),
-    }
-}
-
-pub(crate) fn probe(name: &str, purpose: &str, needed: bool, result: ProbeResult) -> Probe {
-    let (status, detail, fix) = match result {
-        Ok(detail) => (ProbeStatus::Ok, detail, None),
-        Err(Problem { status, detail, fix }) => (status, detail, Some(fix).filter(|fix| !fix.is_empty())),
-    };
-    Probe { name: name.to_owned(), purpose: purpose.to_owned(), needed, status, detail, fix }
-}
 
 /// Runs all probes. `isolation` is the test's namespaces, or why they could not be created; `out` is the directory of the runs.
 pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, system: &System) -> Diagnosis {
@@ -171,9 +69,6 @@ const REQUIREMENTS: &[Requirement] = &[
     }),
     ("libfaketime", "clock faults of dynamically linked programs", false, libfaketime),
 ];
-
-/// An address of a network that is reserved for documentation (RFC 5737).
-pub(crate) const UNUSED_ADDRESS: &str = "192.0.2.1";
 
 fn namespaces(isolation: Result<&TestNamespaces, &anyhow::Error>) -> ProbeResult {
     match isolation {
@@ -341,7 +236,7 @@ fn programs(system: &System) -> ProbeResult {
 fn run(program: &str, args: &[&str]) -> std::io::Result<std::process::Output> {
     Command::new(program)
         .args(args)
-        .env("PATH", crate::process::path_with_system_directories())
+        .env("PATH", labrys_testbed::process::path_with_system_directories())
         .stdin(Stdio::null())
         .output()
 }
@@ -395,6 +290,7 @@ static TAKES_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
 mod tests {
     use std::path::PathBuf;
 
+    use labrys_testbed::probe::{Probe, ProbeStatus};
     use nix::errno::Errno;
 
     use super::*;

@@ -16,9 +16,9 @@ use labrys_checker::models::ModelChoiceError;
 use labrys_checker::online::{Status, Violation};
 use labrys_checker::{Budget, Linearizable, models};
 use labrys_history::{Draft, Event, RecordError};
+use labrys_testbed::process::lock;
 
 use crate::interpreter::{EventSink, Stop};
-use crate::process::lock;
 
 /// The check is given up when so many events wait for it: it would stop the run too late to be of use, and they take memory.
 const MOST_BEHIND: usize = 1_000_000;

@@ -2,17 +2,18 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use labrys_nemesis::{DiskKind, Family, LIBFAKETIME_FIX, RunTag, find_libfaketime};
+use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
+use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::{Machine, OBSERVER_ADDRESS, Sent, Testbed};
 
-use crate::config::{ATTACHED, ClockBy, TestConfig};
+use crate::config::{ATTACHED, ClockBy, SSH, TestConfig};
 use crate::faults::planned;
 use crate::run_directory::RunDirectory;
-use crate::supervisor::TestNamespaces;
-use crate::system::{Cluster, Needs, NodeClock, System, find_programs, not_found};
-use crate::testbed::disks::{DISK_PROCESS, Disks, disk_program};
-use crate::testbed::{OBSERVER_ADDRESS, Testbed};
+use crate::system::{Cluster, Needs, NodeClock, RunningCluster, System, find_programs, not_found};
 
 pub(crate) struct Rig {
     pub testbed: Testbed,
@@ -41,11 +42,11 @@ impl Rig {
             Err(_) if config.testbed == ATTACHED => system.description.program().into(),
             found => found?.swap_remove(0),
         };
-        let testbed = Testbed::build(config, namespaces, directory, &run_tag, system.sent(&program))?;
+        let testbed = build_testbed(config, namespaces, directory, &run_tag, system.sent(&program))?;
         let set_up = set_up(config, system, &testbed, program, directory.clients_log());
         let (disks, cluster) = set_up.inspect_err(|_| {
             // On other machines nothing may stay.
-            testbed.leave(directory, false).iter().for_each(|problem| tracing::warn!("{problem}"));
+            testbed.leave(&directory.nodes(), false).iter().for_each(|problem| tracing::warn!("{problem}"));
         })?;
         Ok(Rig { testbed, run_tag, disks, cluster })
     }
@@ -64,6 +65,33 @@ impl Rig {
     }
 }
 
+/// Builds the testbed that `config` names. `sent` is uploaded to remote machines.
+fn build_testbed(
+    config: &TestConfig,
+    namespaces: Option<&TestNamespaces>,
+    directory: &RunDirectory,
+    run_tag: &RunTag,
+    sent: Sent<'_>,
+) -> Result<Testbed> {
+    let run = directory.path().file_name().unwrap_or_default().to_string_lossy();
+    match config.testbed.as_str() {
+        SSH => Testbed::ssh(&config.hosts, config.nodes, &run, run_tag, sent),
+        ATTACHED => {
+            let inventory = config.hosts.first(config.nodes);
+            Testbed::attached(&inventory, &directory.nodes(), &run, run_tag, config.has_faults()?)
+        }
+        _ => Testbed::netns(namespaces, config.nodes, &directory.nodes()),
+    }
+}
+
+fn running_cluster(config: &TestConfig) -> RunningCluster {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    RunningCluster {
+        ports: config.hosts.machines.iter().take(config.nodes).map(Machine::port_of_clients).collect(),
+        seed: config.seed.fork("running-cluster").fork_index(now.as_nanos() as u64),
+    }
+}
+
 /// The disks that the faults of the run need, and the system on the nodes.
 fn set_up(
     config: &TestConfig,
@@ -77,7 +105,7 @@ fn set_up(
         |families: &[Family]| schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()));
     let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
     // Beside nodes that run already, agents only inject faults.
-    let machines = testbed.machines.as_ref().filter(|_| testbed.running.is_none());
+    let machines = testbed.machines.as_ref().filter(|_| config.testbed != ATTACHED);
     let needs = Needs {
         program: machines.and_then(|machines| machines.program.clone()).unwrap_or(program),
         options: config.option.clone(),
@@ -90,7 +118,7 @@ fn set_up(
         observer_address: testbed.netns.as_ref().map(|_| OBSERVER_ADDRESS.into()),
         clients_log,
         has_sent_files: machines.is_some() && system.description.needs_its_directory(),
-        running: testbed.running.clone(),
+        running: (config.testbed == ATTACHED).then(|| running_cluster(config)),
     };
     let start_disks = || {
         let labrys = machines.map(|machines| machines.labrys.to_string_lossy().into_owned());

@@ -14,6 +14,8 @@ use labrys_checker::invariants::ENDED_BY_ENVIRONMENT;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_history::{MonotonicClock, Process, ReadOptions, Recorder, Value, read_history};
 use labrys_nemesis::{FailpointCommands, Request, Schedule, View};
+use labrys_testbed::FaultLink;
+use labrys_testbed::supervisor::TestNamespaces;
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any};
 use labrys_workloads::{Workload, WorkloadError, WorkloadOptions, register};
 use tokio::sync::watch;
@@ -22,8 +24,7 @@ use tokio::task::JoinHandle;
 use crate::config::{ConfigError, InboundCut, TestConfig};
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
-    FaultDriver, FaultLink, NemesisProcess, NemesisSetup, OutageBudget, PlannedFaults, Unmet, planned,
-    unplanned_faults,
+    FaultDriver, NemesisProcess, NemesisSetup, OutageBudget, PlannedFaults, Unmet, planned, unplanned_faults,
 };
 use crate::interpreter::{
     Counters, Equipment, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
@@ -33,11 +34,9 @@ use crate::memory::half_of_the_memory_bytes;
 use crate::progress::{Phase, Progress};
 use crate::rig::Rig;
 use crate::run_directory::RunDirectory;
-use crate::supervisor::TestNamespaces;
 use crate::system::{
     Cluster, Readiness, System, Unhealthy, observed, recovery, set_up_and_start, wait_until_recovered,
 };
-pub use crate::testbed::disks::DISK_PROCESS;
 use crate::verdict::{check_run, with_finding};
 
 /// Whether the user asked for something that cannot be, rather than the machine failing.
@@ -104,7 +103,7 @@ async fn run_unmasked(
     let mut rig = tokio::task::block_in_place(|| Rig::build(config, system, namespaces, directory))?;
     let ran = run_on(&mut rig, config, directory, progress, stop).await;
     let was_valid = ran.as_ref().is_ok_and(|outcome| outcome.verdict.validity == Validity::Valid);
-    let problems = tokio::task::block_in_place(|| rig.testbed.leave(directory, was_valid));
+    let problems = tokio::task::block_in_place(|| rig.testbed.leave(&directory.nodes(), was_valid));
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
     ran.map(|outcome| {
         let warnings = outcome.warnings.into_iter().chain(problems).collect();

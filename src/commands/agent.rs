@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
-use labrys_harness::agent::{ThisMachine, attach, heal, serve, take_listener};
 use labrys_nemesis::{Programs, machine_clock, outlive_the_terminal};
+use labrys_testbed::agent::{ThisMachine, attach, heal, serve, take_listener};
 
 use super::processes::{CPU, PACKETS, this_program};
 use crate::exit::{Failure, Outcome};

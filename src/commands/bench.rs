@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use labrys_bench::simulation::SimulationOptions;
 use labrys_bench::store::{StoreOptions, StoreReport};
 use labrys_bench::{BenchError, CheckOptions};
-use labrys_harness::supervisor::{self, Entered, TestNamespaces};
+use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
 
 use crate::commands::generated_part;
 use crate::commands::question::word;

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use labrys_harness::config::TestConfig;
-use labrys_harness::doctor::{Diagnosis, Probe, ProbeStatus, examine};
-use labrys_harness::supervisor::{self, Entered};
-use labrys_harness::testbed::{Inventory, examine_machines};
+use labrys_harness::doctor::examine;
+use labrys_testbed::probe::{Diagnosis, Probe, ProbeStatus};
+use labrys_testbed::supervisor::{self, Entered};
+use labrys_testbed::{Inventory, examine_machines};
 
 use crate::exit::{Failure, Outcome};
 use crate::output::print_json;

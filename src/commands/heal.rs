@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use labrys_harness::run_directory::RunDirectory;
-use labrys_harness::testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig, heal_machines};
 use labrys_nemesis::{JournalState, read_journal, remove_control_groups};
 use labrys_sanitize::text;
+use labrys_testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig, heal_machines};
 
 use crate::exit::{Failure, Outcome};
 

@@ -6,16 +6,16 @@ use std::path::Path;
 
 use anyhow::Context;
 use labrys_harness::faults::NemesisSetup;
-use labrys_harness::testbed::hosts_from;
 use labrys_nemesis::{
     Patience, Programs, ServeConfig, begin_urgent_session, hold_packets, limit_cpu, outlive_the_terminal,
     run_disk, serve,
 };
+use labrys_testbed::hosts_from;
 
 use crate::exit::{Failure, Outcome};
 
 /// The names of the commands that are started here or on other machines.
-pub const DISK: &str = labrys_harness::runner::DISK_PROCESS;
+pub const DISK: &str = labrys_testbed::disks::DISK_PROCESS;
 pub const PACKETS: &str = "packet-process";
 pub const CPU: &str = "cpu-process";
 

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use labrys_harness::config::ConfigError;
-use labrys_harness::supervisor::{self, Entered, TestNamespaces};
 use labrys_harness::system::trial::{Finding, Trial};
 use labrys_harness::system::{Cluster, Needs, System, find_programs};
-use labrys_harness::testbed::{NetnsTestbed, OBSERVER_ADDRESS};
 use labrys_seed::Seed;
+use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
+use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
 use serde_json::json;
 
 use crate::exit::{self, Failure, Outcome};

@@ -24,11 +24,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use include_dir::{Dir, include_dir};
-use labrys_harness::config::{
-    ATTACHED, ClockBy, ConfigError, NETNS, TestConfig, TestOptions, invalid, swarm,
-};
+use labrys_harness::config::{ATTACHED, ClockBy, ConfigError, NETNS, TestConfig, TestOptions, invalid};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::without_unplanned_faults;
+use labrys_harness::swarm;
 use labrys_harness::system::{ClientKind, Condition, Description, Protocol, System, Variables};
 use labrys_nemesis::{DiskKind, Family};
 use labrys_seed::Seed;

@@ -23,7 +23,7 @@ const NOT_BY_AGENTS: &str = "an agent changes only its own machine, and Labrys d
 const LONGEST_SYNC_MS: u64 = 3_000;
 
 /// The kinds that `all` stands for, as far as the testbed supports them: a correct system tolerates them.
-pub(super) fn tolerated() -> impl Iterator<Item = &'static str> {
+pub(crate) fn tolerated() -> impl Iterator<Item = &'static str> {
     Family::ALL.into_iter().filter(|family| *family != Family::Restart).map(Family::name)
 }
 

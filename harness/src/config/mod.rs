@@ -8,7 +8,7 @@
 //! The same description serves real nodes, machines reached by ssh and the simulator. What only the simulator knows is in the table
 //! `[simulation]` ([`SimulationOptions`]).
 //!
-//! What is absent has its default, or is drawn from the seed ([`swarm`]).
+//! What is absent has its default, or is drawn from the seed ([`crate::swarm`]).
 //!
 //! The options are declared here. The modules `concurrency`, `commands`, `disk`, `faults` and `checks` say how some of them are
 //! written, what they mean, and which values are refused.
@@ -21,7 +21,6 @@ mod disk;
 mod faults;
 mod secrets;
 mod simulation;
-pub mod swarm;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -31,6 +30,7 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_nemesis::{DiskKind, FaultList};
 use labrys_seed::Seed;
+use labrys_testbed::Inventory;
 pub use labrys_workloads::WORKLOADS;
 use labrys_workloads::{WorkloadOptions, WrittenValues, sessions};
 use serde::{Deserialize, Serialize};
@@ -43,7 +43,7 @@ pub use self::simulation::SimulationOptions;
 
 use self::commands::read_command;
 use self::faults::read_faults;
-use crate::testbed::Inventory;
+pub(crate) use self::faults::tolerated;
 
 /// A configuration that cannot be run.
 #[derive(Debug, Error)]
@@ -139,7 +139,7 @@ macro_rules! options {
                 TestOptions { option, secret, simulation, swarm, ..rest }
             }
 
-            /// The complete configuration, checked. `fresh_seed` is used if none was given. Nothing is drawn here: [`swarm::drawn`] comes before.
+            /// The complete configuration, checked. `fresh_seed` is used if none was given. Nothing is drawn here: [`crate::swarm::drawn`] comes before.
             pub fn resolve(self, fresh_seed: Seed) -> Result<TestConfig, ConfigError> {
                 let config = self.with_defaults(fresh_seed);
                 config.validate()?;
@@ -179,7 +179,7 @@ macro_rules! options {
 }
 
 /// How long a run lasts if nothing asks for more.
-const USUAL_TIME_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const USUAL_TIME_LIMIT: Duration = Duration::from_secs(30);
 
 options! {
     /// Name of the test, and of the directory of its runs
@@ -354,7 +354,7 @@ pub const TESTBEDS: &[&str] = &[NETNS, SSH, ATTACHED, SIMULATOR];
 const DEFAULT_SYSTEM: &str = "labrys-store";
 
 /// Options of the system from the command line and from a file; the former have precedence.
-fn joined(first: Option<Vec<String>>, second: Option<Vec<String>>) -> Option<Vec<String>> {
+pub(crate) fn joined(first: Option<Vec<String>>, second: Option<Vec<String>>) -> Option<Vec<String>> {
     let (Some(mut first), Some(second)) = (first.clone(), second.clone()) else { return first.or(second) };
     let name = |option: &String| option.split('=').next().unwrap_or_default().to_owned();
     let given: Vec<String> = first.iter().map(name).collect();
@@ -441,7 +441,7 @@ impl TestConfig {
 }
 
 /// Whether the operations of a workload can be held to `consistency`: those of sessions to a guarantee, all others to an isolation level.
-fn is_level_of(workload: &str, consistency: &str) -> bool {
+pub(crate) fn is_level_of(workload: &str, consistency: &str) -> bool {
     match workload {
         sessions::NAME => Guarantee::named(consistency).is_some(),
         _ => Level::named(consistency).is_some(),

@@ -14,15 +14,15 @@ use labrys_nemesis::{
     RunTag, Schedule, ScheduleWriter, Scheduled, View,
 };
 use labrys_seed::Seed;
+use labrys_testbed::process::lock;
+use labrys_testbed::{FaultLink, NetnsTestbedConfig};
 use labrys_workloads::Op;
 use serde::{Deserialize, Serialize};
 
 use super::generator::{Action, operation, step_of};
-use super::link::{ENDS_WITHIN, FaultLink};
+use super::link::ENDS_WITHIN;
 use crate::interpreter::{EventSink, NemesisDriver};
-use crate::process::lock;
 use crate::system::Readiness;
-use crate::testbed::NetnsTestbedConfig;
 
 /// What the nemesis process is told when it starts: the content of its set-up file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! [`FaultLink`]: what applies and undoes faults: a nemesis in a process of its own, or the agents of a run.
+//! The nemesis as a child process.
 
 use std::io::{BufReader, ErrorKind};
 use std::os::fd::OwnedFd;
@@ -8,17 +8,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use labrys_nemesis::{ClientError, FaultReport, NemesisClient, Request};
+use labrys_testbed::FaultLink;
+use labrys_testbed::process::wait_for;
 
 use super::NemesisSetup;
-use crate::process::wait_for;
 use crate::run_directory::RunDirectory;
-
-/// Carries out requests about faults, one after another. Its errors are those of [`NemesisClient`].
-pub(crate) trait FaultLink: Send {
-    fn request(&mut self, request: Request) -> Result<Vec<FaultReport>, ClientError>;
-    /// Ends it in an orderly way, if that does not take longer than `within`.
-    fn finish(self: Box<Self>, within: Duration) -> std::io::Result<()>;
-}
 
 /// How long the nemesis may take for anything it is asked. It gives up by itself long before, whatever a host does; and the
 /// interpreter, which waits for us, a little later.

@@ -3,8 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use labrys_history::{Clock, Draft, Event, RecordError, Recorder};
-
-use crate::process::lock;
+use labrys_testbed::process::lock;
 
 /// Takes events in, in an order of its own making.
 pub trait EventSink: Send + Sync {

@@ -30,9 +30,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use labrys_nemesis::{Family, FaultKind};
+use labrys_testbed::Sent;
 
 use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, TestConfig};
-use crate::testbed::Sent;
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
 pub use description::{

@@ -43,7 +43,7 @@ pub struct Needs {
     pub clock: Option<NodeClock>,
     /// Whether the nodes must have failpoints.
     pub failpoints: bool,
-    /// Whether the nodes' data is on disks that can fail ([`crate::testbed::disks`]).
+    /// Whether the nodes' data is on disks that can fail ([`labrys_testbed::disks`]).
     pub disk_faults: bool,
     /// From where the nodes are observed. The clients' links may be cut.
     pub observer_address: Option<IpAddr>,

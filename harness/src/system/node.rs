@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use labrys_nemesis::{ClockMeans, Commands, DaemonSpec, Host, Libfaketime};
+use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
 use super::cluster::present;
 use super::{Condition, Description, Needs, NodeClock, System, Variables};
-use crate::testbed::{SYSTEM_DIRECTORY, disks};
 
 pub(super) fn data_directory(directory: &Path, needs: &Needs) -> PathBuf {
     if needs.disk_faults { disks::mount_point(directory).join("data") } else { directory.join("data") }

@@ -12,10 +12,10 @@ use labrys_nemesis::{
     DaemonSpec, DiskError, Host, HostError, PressedProcess, ProcessIdentity, ProcessState, Signal,
     errors_file, may_end_of_memory, pressed_file,
 };
+use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
+use labrys_testbed::process::wait_for;
 
 use super::{Exits, Unhealthy};
-use crate::process::wait_for;
-use crate::testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
 
 /// How long a signal may take to show. The kernel needs microseconds; a loaded machine more.
 const SIGNAL_SHOWS_WITHIN: Duration = Duration::from_secs(10);
@@ -267,7 +267,7 @@ impl Processes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testbed::LocalHost;
+    use labrys_testbed::LocalHost;
 
     #[test]
     fn an_exit_by_an_external_signal_is_an_environment_failure_and_a_crash_is_not() {

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
+use labrys_testbed::process::path_with_system_directories;
 
 use super::System;
-use crate::process::path_with_system_directories;
 
 const SHOWN_PLACES: usize = 3;
 

@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use labrys_nemesis::ProcessIdentity;
+use labrys_testbed::process::lock;
 use tokio::task::JoinSet;
 
 use super::offset::ClockOffset;
 use super::processes::last_lines;
 use super::{ClusterSignals, NodeStatus, Observation, Processes, StatusSource};
-use crate::process::lock;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
@@ -272,7 +272,7 @@ pub(super) fn exits_with_log(
     let log = if is_any_unexpected { processes.log(node)? } else { Vec::new() };
     let name = processes.nodes[node].host.name();
     let log_file = processes.nodes[node].spec.log_file.file_name().unwrap_or_default().to_string_lossy();
-    let observation = |exit: &crate::testbed::lifecycle::DaemonExit| Observation::Exit {
+    let observation = |exit: &labrys_testbed::lifecycle::DaemonExit| Observation::Exit {
         node: name.to_owned(),
         status: exit.status(),
         expected: exit.expected,

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use labrys_harness::testbed::{OBSERVER_ADDRESS, hosts_from};
 use labrys_nemesis::{CLIENTS, Cut, Effect, Fault, Link};
 use labrys_store::client::StatusClient;
+use labrys_testbed::{OBSERVER_ADDRESS, hosts_from};
 
 use super::nemesis::{Scene, Stage, WITHIN};
 use super::scenario::{Result, eventually, same};

@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use labrys_harness::testbed::disks;
 use labrys_nemesis::{DiskFault, DiskKind, Effect, Fault, Nodes, PowerLoss, run_disk};
+use labrys_testbed::disks;
 
 use super::nemesis::{Scene, Stage, effects};
 use super::scenario::{Body, Identity, Result, eventually, open_directory, same};

@@ -9,15 +9,15 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_harness::supervisor::TestNamespaces;
 use labrys_harness::system::{Cluster, NodeClock, Observation, set_up_and_start, wait_until_recovered};
-use labrys_harness::testbed::disks::Disks;
-use labrys_harness::testbed::{NetnsTestbedConfig, hosts_from};
 use labrys_nemesis::{
     CommandLine, DaemonSpec, DiskKind, Effect, Fault, FaultReport, Host, NemesisClient, NodeCommand, Nodes,
     Patience, Programs, ServeConfig, find_libfaketime, heal, hold_packets, limit_cpu, outlive_the_terminal,
     read_journal, serve,
 };
+use labrys_testbed::disks::Disks;
+use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::{NetnsTestbedConfig, hosts_from};
 use serde::{Deserialize, Serialize};
 
 use super::scenario::{Body, FLAG, Result, eventually, same};

@@ -1,8 +1,8 @@
 //! Network faults on real nodes of the reference store: nodes with the fault miss their peers, and their clients still reach
 //! them.
 
-use labrys_harness::testbed::hosts_from;
 use labrys_nemesis::{CLIENTS, Fault, LinkFault};
+use labrys_testbed::hosts_from;
 
 use super::nemesis::{Scene, Stage};
 use super::scenario::{Result, eventually, same};

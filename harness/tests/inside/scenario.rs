@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use labrys_harness::supervisor::{Entered, TestNamespaces, enter};
+use labrys_testbed::supervisor::{Entered, TestNamespaces, enter};
 use nix::sys::signal::{SigHandler, Signal, kill, signal};
 use nix::unistd::{Pid, geteuid};
 

@@ -6,9 +6,9 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use labrys_harness::testbed::LocalHost;
 use labrys_nemesis::{PlanConfig, Scheduled, Target, View, plan, resolve};
 use labrys_seed::Seed;
+use labrys_testbed::LocalHost;
 
 use super::nemesis::{NemesisOverSocket, Scene, Stage};
 use super::scenario::{Result, eventually, same};

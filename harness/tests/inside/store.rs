@@ -5,15 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_harness::supervisor::TestNamespaces;
 use labrys_harness::system::{
     Cluster, Needs, NodeClock, Observation, System, find_program, set_up_and_start, wait_until_ready,
     wait_until_recovered,
 };
-use labrys_harness::testbed::disks::Disks;
-use labrys_harness::testbed::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS};
 use labrys_nemesis::DiskKind;
 use labrys_seed::Seed;
+use labrys_testbed::disks::Disks;
+use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS};
 
 use super::scenario::{Body, Identity, Result, Scenario, contains, eventually, open_directory, same};
 

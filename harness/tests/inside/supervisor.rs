@@ -5,12 +5,13 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-use labrys_harness::doctor::{Diagnosis, ProbeStatus, examine};
-use labrys_harness::supervisor::{
+use labrys_harness::doctor::examine;
+use labrys_nemesis::DaemonSpec;
+use labrys_testbed::probe::{Diagnosis, ProbeStatus};
+use labrys_testbed::supervisor::{
     MARKER_VARIABLE, Namespaces, ORPHANS_FILE, TestNamespaces, namespace_inode,
 };
-use labrys_harness::testbed::{Liveness, NetnsTestbed, TestbedIdentity};
-use labrys_nemesis::DaemonSpec;
+use labrys_testbed::{Liveness, NetnsTestbed, TestbedIdentity};
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgrp};
 use serde::{Deserialize, Serialize};

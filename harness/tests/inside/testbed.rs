@@ -7,11 +7,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use labrys_harness::supervisor::TestNamespaces;
-use labrys_harness::testbed::{
+use labrys_nemesis::{DaemonSpec, Host, HostError, ProcessState, Signal};
+use labrys_testbed::supervisor::TestNamespaces;
+use labrys_testbed::{
     LocalHost, NetnsTestbed, NetnsTestbedConfig, TestbedIdentity, TestbedNode, hosts_from, lifecycle,
 };
-use labrys_nemesis::{DaemonSpec, Host, HostError, ProcessState, Signal};
 
 use super::scenario::{Body, FLAG, Identity, Result, Scenario, contains, eventually, open_directory, same};
 

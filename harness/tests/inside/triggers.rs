@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use labrys_harness::faults::{PlannedFaults, Signals};
 use labrys_harness::system::ClusterSignals;
-use labrys_harness::testbed::OBSERVER_ADDRESS;
 use labrys_nemesis::{Fault, Happening, Schedule, Scheduled, Target, Trigger};
 use labrys_seed::Seed;
+use labrys_testbed::OBSERVER_ADDRESS;
 use labrys_workloads::generator::{BoxGenerator, Generator as _, Peek, Threads};
 
 use super::nemesis::{Scene, Stage};

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 
 use labrys_history::{Event, EventKind, Process, Value};
 use labrys_nemesis::{Condition, Happening, Schedule, Scheduled, Trigger};
+use labrys_testbed::process::lock;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{
     BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, Thread, nemesis,
 };
 
 use super::budget::OutageBudget;
-use crate::process::lock;
 use crate::system::ClusterSignals;
 
 /// What an operation of the nemesis does to its fault.

@@ -109,7 +109,7 @@ pub(super) fn run_all(host: &dyn Host, lines: &[CommandLine]) -> Result<(), Host
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testbed::LocalHost;
+    use labrys_testbed::LocalHost;
 
     #[test]
     fn a_command_starts_in_its_directory_and_its_error_names_it_as_the_description_does() {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use labrys_testbed::process::lock;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::Cluster;
 use super::commands::{CommandLine, LeadsCommand, is_missing};
-use crate::process::lock;
 use crate::system::watcher::{self, Watcher};
 use crate::system::{NodeStatus, Observation, Processes, Protocol, StatusSource, Unhealthy, agreement};
 

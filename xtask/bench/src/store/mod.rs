@@ -13,9 +13,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use labrys_harness::supervisor::TestNamespaces;
-use labrys_harness::testbed::NetnsTestbed;
 use labrys_seed::Seed;
+use labrys_testbed::NetnsTestbed;
+use labrys_testbed::supervisor::TestNamespaces;
 use serde::Serialize;
 
 use load::{Load, Measured};

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use labrys_harness::system::{Cluster as Nodes, Needs, NodeStatus, System as Described, find_program};
-use labrys_harness::testbed::NetnsTestbed;
 use labrys_nemesis::Host;
 use labrys_seed::Seed;
+use labrys_testbed::NetnsTestbed;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]

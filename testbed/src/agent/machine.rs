@@ -15,8 +15,8 @@ use walkdir::WalkDir;
 
 use super::protocol::{AgentSetup, Bytes, HostWork};
 use super::{Elsewhere, MARK};
+use crate::LocalHost;
 use crate::process;
-use crate::testbed::LocalHost;
 
 const MOST_BYTES: u64 = 1 << 20;
 

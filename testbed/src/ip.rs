@@ -101,8 +101,8 @@ fn finish(running: Running) -> Result<()> {
 mod tests {
     use std::path::Path;
 
-    use super::super::netns::nodes_of;
     use super::*;
+    use crate::netns::nodes_of;
 
     #[test]
     fn the_switch_is_built_in_one_batch_with_the_far_ends_in_their_namespaces() {

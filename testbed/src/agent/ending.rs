@@ -19,8 +19,8 @@ use labrys_nemesis::{
 
 use super::protocol::{AgentSetup, Ending, FromAgent, MAXIMUM_LINE_BYTES, ToAgent, line, read_line};
 use super::{IDENTITY, JOURNAL, MARK, ThisMachine, attach, machine};
+use crate::LocalHost;
 use crate::process::{self, eventually};
-use crate::testbed::LocalHost;
 
 const ORDERLY_END_WITHIN: Duration = Duration::from_secs(3);
 

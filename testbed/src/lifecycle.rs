@@ -70,7 +70,8 @@ impl DaemonExit {
 
 /// Files of a host in its directory: who the daemon is, and what became of all that it has had.
 pub(crate) const DAEMON: &str = "daemon.json";
-pub(crate) const LIFECYCLE: &str = "lifecycle.jsonl";
+/// The log of a node's daemon starts, signals and exits, in its directory.
+pub const LIFECYCLE: &str = "lifecycle.jsonl";
 
 /// The ends of all daemons that `host` has had, in the order in which they were noticed, those of orphans last.
 pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostError> {
@@ -118,7 +119,7 @@ pub(crate) fn unix_ms() -> u64 {
 }
 
 /// The content of a file; empty if there is none.
-pub(crate) fn read_if_present(host: &dyn Host, path: &Path) -> Result<Vec<u8>, HostError> {
+pub fn read_if_present(host: &dyn Host, path: &Path) -> Result<Vec<u8>, HostError> {
     match host.read_file(path) {
         Err(HostError::File { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
             Ok(Vec::new())
@@ -128,7 +129,7 @@ pub(crate) fn read_if_present(host: &dyn Host, path: &Path) -> Result<Vec<u8>, H
 }
 
 /// The lines of a file, if it is there.
-pub(crate) fn lines_of<T: DeserializeOwned>(host: &dyn Host, path: &Path) -> Result<Vec<T>, HostError> {
+pub fn lines_of<T: DeserializeOwned>(host: &dyn Host, path: &Path) -> Result<Vec<T>, HostError> {
     Ok(lines(&read_if_present(host, path)?))
 }
 

@@ -15,8 +15,9 @@ use labrys_nemesis::{
 
 use super::connection::AgentConnection;
 use super::protocol::{Answer, Work};
-use crate::faults::FaultLink;
+use crate::FaultLink;
 
+/// The agents of all nodes, acting as one nemesis.
 pub struct Agents {
     agents: BTreeMap<String, AgentConnection>,
     journal: Journal,
@@ -36,7 +37,7 @@ struct Refusal {
 
 impl Agents {
     /// These agents, with a journal that says how to reach them again.
-    pub fn new(
+    pub(crate) fn new(
         agents: impl IntoIterator<Item = AgentConnection>,
         run_tag: &RunTag,
         journal: &Path,

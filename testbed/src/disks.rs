@@ -13,12 +13,15 @@ use labrys_nemesis::{DiskKind, Host, HostError, Patience, start_disk, stop_disk}
 pub const DISK_PROCESS: &str = "disk-process";
 
 /// How the process of a disk is started: this very program, by a name that stays its own whatever becomes of its file.
-pub(crate) fn disk_program() -> Vec<String> {
+pub fn disk_program() -> Vec<String> {
     vec![format!("/proc/{}/exe", std::process::id()), DISK_PROCESS.to_owned()]
 }
 
 /// Its name in a node's directory.
 pub const DISK_DIRECTORY: &str = "disk";
+
+/// The directories of a node that can hold its data: the plain one, and the mount point of the fault-injecting disk.
+pub(crate) const DATA_DIRECTORIES: [&str; 2] = ["data", DISK_DIRECTORY];
 
 /// Over which directory of a node's the disk is mounted.
 pub fn mount_point(directory: &Path) -> PathBuf {

@@ -30,8 +30,8 @@ use super::protocol::{
     line, read_line,
 };
 use super::{ENDED, IDENTITY, JOURNAL, SILENCE_MS, ending};
+use crate::LocalHost;
 use crate::process::{self, lock};
-use crate::testbed::LocalHost;
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 

@@ -12,12 +12,12 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open, pidfd_send_signal};
 use serde::Serialize;
 
 /// Locks, also after a panic of somebody who held it.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Looks every 2 ms until there is something; `None` if there is nothing for so long.
-pub(crate) fn wait_for<T, E>(
+pub fn wait_for<T, E>(
     within: Duration,
     mut look: impl FnMut() -> Result<Option<T>, E>,
 ) -> Result<Option<T>, E> {
@@ -122,7 +122,7 @@ fn stat_field(stat: &str, number: usize) -> Option<&str> {
 }
 
 /// `ip` and `iptables` are in the system directories, which an ordinary user's path may lack.
-pub(crate) fn path_with_system_directories() -> std::ffi::OsString {
+pub fn path_with_system_directories() -> std::ffi::OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into());
     path.push(":/usr/local/sbin:/usr/sbin:/sbin");
     path
@@ -136,7 +136,7 @@ pub(crate) fn append_json_line(path: &Path, value: &impl Serialize) -> std::io::
 }
 
 /// Replaces a file as a whole: whoever reads it sees the old content or the new one.
-pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
+pub fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_os_string();
     name.push(format!(".{}.tmp", std::process::id()));
     let temporary = path.with_file_name(name);

@@ -39,7 +39,7 @@ const DISCARD_PORT: u16 = 9;
 /// How long a new network may take until all nodes receive from each other. It takes milliseconds.
 const REACHABLE_WITHIN: Duration = Duration::from_secs(10);
 
-pub(super) const NOT_INSIDE: &str = "refusing to configure a network outside the isolation";
+pub(crate) const NOT_INSIDE: &str = "refusing to configure a network outside the isolation";
 
 /// A node of a testbed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,7 +148,7 @@ fn local_hosts(config: &NetnsTestbedConfig) -> Result<Vec<LocalHost>> {
     Ok(config.nodes.iter().map(host).collect::<Result<_, HostError>>()?)
 }
 
-pub(super) fn nodes_of(count: usize, nodes_directory: &Path) -> Vec<TestbedNode> {
+pub(crate) fn nodes_of(count: usize, nodes_directory: &Path) -> Vec<TestbedNode> {
     let numbers = (1..=u8::MAX).take(count.min(MAXIMUM_NODES));
     let node = |number: u8| {
         let name = format!("n{number}");

@@ -28,7 +28,7 @@ use anyhow::{Context, Result, bail};
 use labrys_nemesis::{Host, HostError, RunTag};
 use serde::{Deserialize, Serialize};
 
-use super::choice::DATA_DIRECTORIES;
+use super::disks::DATA_DIRECTORIES;
 use super::{RunningProcess, TestbedNode};
 use crate::agent::protocol::{AgentSetup, Answer, Ending, MAXIMUM_LINE_BYTES, Work};
 use crate::agent::{AgentConnection, Agents, Channel, ConnectionWatch, OPENS_WITHIN, SILENCE_MS, Transport};
@@ -42,7 +42,7 @@ pub use inventory::{Inventory, Login, Machine};
 pub use sent::Sent;
 
 /// In a node's directory: the files of the description's directory.
-pub(crate) const SYSTEM_DIRECTORY: &str = "system";
+pub const SYSTEM_DIRECTORY: &str = "system";
 
 /// How long the healing of a machine may take, without a word from it: an agent may wait for the harness it had a moment ago, for what
 /// has begun, and for faults that are hard to undo; then it is killed, and all that is done once more without it.

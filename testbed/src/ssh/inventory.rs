@@ -29,7 +29,7 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::testbed::RunningProcess;
+use crate::RunningProcess;
 
 /// Where Labrys keeps its things on a machine, unless it is told otherwise. Not in memory, and not removed at a boot.
 const DEFAULT_DIRECTORY: &str = "/var/tmp/labrys";

@@ -10,7 +10,7 @@ use super::at_once;
 use super::command::{SSH, arguments, explain};
 use super::inventory::{Inventory, Login};
 use crate::agent::KEEPERS;
-use crate::doctor::{
+use crate::probe::{
     Diagnosis, Probe, ProbeResult, UNUSED_ADDRESS, degraded, enough, missing, not_tested, probe,
 };
 
@@ -281,7 +281,7 @@ fn fuse(answer: &MachineAnswer<'_>) -> ProbeResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::ProbeStatus;
+    use crate::probe::ProbeStatus;
 
     const COMPLETE: &str = "machine Linux ARCHITECTURE\nuser u\nroot 0\nnow 5000000000\ncapabilities 000001ffffffffff\nkeepers chrony\niptables works\nmodules all\nfree 4194304\nport free 7000\nfuse there\nend .\n";
 

@@ -25,7 +25,7 @@ use base64::engine::general_purpose::STANDARD;
 use labrys_nemesis::{DaemonSpec, FaultReport, HostError, Outcome, ProcessIdentity, Request, RunTag, Signal};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::testbed::RunningProcess;
+use crate::RunningProcess;
 
 /// No line is longer: 16 MiB, as for the nemesis.
 pub const MAXIMUM_LINE_BYTES: u64 = 16 << 20;

@@ -15,9 +15,9 @@
 //!   it is the machine at the other end as a host, too; `Agents`: all agents of a run as one nemesis.
 //! - [`heal`]: what is done where an agent has died before it could: from its journal alone.
 //!
-//! What it is not: it opens no connection (`crate::testbed`'s affair) and decides nothing about a test.
+//! What it is not: it opens no connection (`crate::ssh`'s affair) and decides nothing about a test.
 //!
-//! Everything of a node is in its directory: `journal.jsonl`, `agent.sock`, `agent.log`, and what [`crate::testbed::LocalHost`]
+//! Everything of a node is in its directory: `journal.jsonl`, `agent.sock`, `agent.log`, and what [`crate::LocalHost`]
 //! keeps. Everything that the agent starts has `MARK` in its environment, by which leftovers are found whoever has lost sight
 //! of them.
 
@@ -42,7 +42,7 @@ use std::path::Path;
 
 use labrys_nemesis::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 
-pub(crate) use agents::Agents;
+pub use agents::Agents;
 pub use attach::{attach, take_listener};
 pub(crate) use connection::{AgentConnection, Channel, NoChannel, OPENS_WITHIN, Transport};
 pub(crate) use connection_watch::ConnectionWatch;

@@ -28,7 +28,7 @@ pub struct RunningProcess {
 
 impl RunningProcess {
     /// The process; `None` if it does not run, in which case such commands fail, or print nothing or 0.
-    pub(super) fn find(&self, host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
+    pub(crate) fn find(&self, host: &LocalHost) -> Result<Option<ProcessIdentity>, HostError> {
         let Ok(printed) = host.run("sh", &["-c", &self.pid]) else { return Ok(None) };
         let Some(word) = printed.split_ascii_whitespace().next() else { return Ok(None) };
         let pid: i32 = word.parse().map_err(|_| HostError::Command {
@@ -40,7 +40,7 @@ impl RunningProcess {
         Ok(start_ticks.map(|start_ticks| ProcessIdentity { pid, start_ticks }))
     }
 
-    pub(super) fn start(&self, host: &LocalHost) -> Result<ProcessIdentity, HostError> {
+    pub(crate) fn start(&self, host: &LocalHost) -> Result<ProcessIdentity, HostError> {
         let command = self.restart.clone().unwrap_or_default();
         // The agent ends all that has its mark, and waits for all that can write to its pipes. The process must stay.
         let script = format!("unset {MARK}; exec >> \"$0\" 2>&1; exec sh -c \"$1\"");

@@ -6,10 +6,10 @@ use labrys_nemesis::{DaemonSpec, Effect, Fault, ResourceFault, RestartData, Sign
 use tempfile::TempDir;
 
 use super::*;
+use crate::RunningProcess;
 use crate::agent::bench::{NO_SILENCE_MS, eventually, setup, sleeper};
 use crate::agent::protocol::Bytes;
-use crate::testbed::RunningProcess;
-use crate::testbed::lifecycle::LIFECYCLE;
+use crate::lifecycle::LIFECYCLE;
 
 struct Bench {
     directory: TempDir,

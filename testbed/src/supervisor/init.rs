@@ -21,8 +21,8 @@ use nix::unistd::{Pid, close, setpgid};
 
 use super::MARKER_VARIABLE;
 use super::outside::InitReport;
+use crate::lifecycle::{LifecycleEvent, unix_ms};
 use crate::process;
-use crate::testbed::lifecycle::{LifecycleEvent, unix_ms};
 
 /// Where init notes the ends of processes whose parent had died before them: of a daemon started by a nemesis that has died, nobody else knows.
 pub const ORPHANS_FILE: &str = "/run/labrys-orphans.jsonl";
@@ -92,8 +92,7 @@ fn furnish(plan: &InitPlan) -> Result<(), Failed> {
     })?;
     mount_run(flags).map_err(|error| ("mounting /run", error.to_string()))?;
     mount_shared_memory(flags).map_err(|errno| ("mounting /dev/shm", errno.to_string()))?;
-    crate::testbed::ip::set_loopback_up()
-        .map_err(|error| ("setting the loopback device up", format!("{error:#}")))
+    crate::ip::set_loopback_up().map_err(|error| ("setting the loopback device up", format!("{error:#}")))
 }
 
 /// Root inside is the user outside. Needs no helper: anybody may map himself, once he gives up `setgroups`.

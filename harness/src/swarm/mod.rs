@@ -20,10 +20,9 @@ use labrys_workloads::{lease, lock, sessions, watch};
 use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
-use super::faults::tolerated;
-use super::{
+use crate::config::{
     ATTACHED, ClockBy, Concurrency, InboundCut, NETNS, SIMULATOR, SSH, SimulationOptions, TestConfig,
-    TestOptions, is_level_of, joined,
+    TestOptions, is_level_of, joined, tolerated,
 };
 use crate::faults::planned;
 use crate::system::{Choice, Condition, Description};

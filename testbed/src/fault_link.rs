@@ -1,0 +1,14 @@
+//! The interface through which a run applies and undoes faults.
+
+use std::time::Duration;
+
+use labrys_nemesis::{ClientError, FaultReport, Request};
+
+/// A connection to whatever injects the faults: a nemesis process, or the agents on remote machines.
+pub trait FaultLink: Send {
+    /// Executes one request and waits for its result.
+    fn request(&mut self, request: Request) -> Result<Vec<FaultReport>, ClientError>;
+
+    /// Shuts down gracefully, or by force after `within`.
+    fn finish(self: Box<Self>, within: Duration) -> std::io::Result<()>;
+}

@@ -1,0 +1,40 @@
+//! Testbeds: the machines on which the nodes of a test run.
+//!
+//! A [`Testbed`] provides a [`labrys_nemesis::Host`] for each node. There are three kinds:
+//!
+//! - [`NetnsTestbed`]: one network namespace per node, joined by a bridge. It lives inside the namespaces that the [`supervisor`]
+//!   creates, so the kernel removes it however the run ends.
+//! - [`SshTestbed`]: machines reached by ssh, each with an [`agent`].
+//! - [`Testbed::attached`]: a cluster that is already running. [`RunningProcess`] says how to find its processes.
+//!
+//! [`disks`] mounts fault-injecting disks, [`lifecycle`] records the starts and exits of daemons, and [`TestbedIdentity`] lets a later
+//! process find out whether a testbed still exists.
+//!
+//! This crate knows nothing about the system under test and does not plan faults.
+
+pub mod agent;
+pub mod disks;
+pub mod lifecycle;
+pub mod probe;
+pub mod process;
+pub mod supervisor;
+
+mod fault_link;
+mod identity;
+mod ip;
+mod local_host;
+mod netns;
+mod running_process;
+mod ssh;
+mod testbed;
+
+pub use fault_link::FaultLink;
+pub use identity::{Holder, Liveness, TestbedIdentity};
+pub use local_host::LocalHost;
+pub use netns::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, TestbedNode, hosts_from};
+pub use running_process::RunningProcess;
+pub use ssh::{
+    Inventory, Login, Machine, SYSTEM_DIRECTORY, Sent, SshTestbed, SshTestbedConfig, examine_machines,
+    heal_machines,
+};
+pub use testbed::Testbed;

@@ -1,0 +1,102 @@
+//! [`Testbed`]: the machines of a run, of any kind.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use labrys_nemesis::{Host, RunTag};
+
+use crate::disks::DATA_DIRECTORIES;
+use crate::netns::NOT_INSIDE;
+use crate::ssh::all;
+use crate::supervisor::TestNamespaces;
+use crate::{Inventory, LocalHost, Machine, NetnsTestbed, NetnsTestbedConfig, Sent, SshTestbed};
+
+/// The machines of a run.
+#[derive(Default)]
+pub struct Testbed {
+    /// The host of each node and the node's directory on it, in node order.
+    pub hosts: Vec<(Arc<dyn Host>, PathBuf)>,
+    /// The network namespaces, if the nodes run on this machine.
+    pub netns: Option<NetnsTestbedConfig>,
+    /// Remote machines with agents. In an attached cluster, the agents only inject faults.
+    pub machines: Option<SshTestbed>,
+}
+
+impl Testbed {
+    /// Creates `count` network namespaces, with the nodes' directories under `directory`. Fails outside the supervisor's namespaces.
+    pub fn netns(namespaces: Option<&TestNamespaces>, count: usize, directory: &Path) -> Result<Testbed> {
+        let testbed = NetnsTestbed::build(namespaces.context(NOT_INSIDE)?, count, directory)?;
+        let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
+        let hosts = testbed.hosts().into_iter().zip(directories).collect();
+        Ok(Testbed { hosts, netns: Some(testbed.config().clone()), ..Testbed::default() })
+    }
+
+    /// Starts agents on the first `count` machines and uploads `sent` to them. `run` names the run's directory there.
+    pub fn ssh(
+        inventory: &Inventory,
+        count: usize,
+        run: &str,
+        run_tag: &RunTag,
+        sent: Sent<'_>,
+    ) -> Result<Testbed> {
+        let machines = SshTestbed::build(inventory, count, run, run_tag, sent, None)?;
+        let directories = machines.config.nodes.iter().map(|node| node.directory.clone());
+        let hosts = machines.hosts().into_iter().zip(directories).collect();
+        Ok(Testbed { hosts, machines: Some(machines), ..Testbed::default() })
+    }
+
+    /// Attaches to a running cluster, whose nodes Labrys neither starts nor stops.
+    ///
+    /// Commands that inspect the nodes run on this machine, under `directory`. Agents are started on the nodes' machines only `with_faults`.
+    pub fn attached(
+        inventory: &Inventory,
+        directory: &Path,
+        run: &str,
+        run_tag: &RunTag,
+        with_faults: bool,
+    ) -> Result<Testbed> {
+        let host = |machine: &Machine| {
+            let directory = directory.join(&machine.name);
+            let host = LocalHost::of_this_machine(&machine.name, machine.ip_address()?, &directory);
+            Ok((Arc::new(host.map_err(|error| error.to_string())?) as Arc<dyn Host>, directory))
+        };
+        let hosts = all(inventory.machines.iter().map(host))?;
+        let machines = with_faults.then(|| start_agents(inventory, run, run_tag)).transpose()?;
+        Ok(Testbed { hosts, machines, netns: None })
+    }
+
+    /// When the nodes have been ended: collects what they have written, with their data unless the run was valid, and leaves the machines
+    /// clean; in words what went wrong, which costs no verdict.
+    pub fn leave(&self, directory: &Path, was_valid: bool) -> Vec<String> {
+        // On this machine it is here already, and worth keeping only where there is something to find in it.
+        for (_, node) in self.hosts.iter().filter(|_| self.netns.is_some() && was_valid) {
+            for data in DATA_DIRECTORIES.map(|directory| node.join(directory)) {
+                match std::fs::remove_dir_all(&data) {
+                    Err(error) if error.kind() != ErrorKind::NotFound => {
+                        tracing::warn!("{}: {error}", data.display());
+                    }
+                    _ => {}
+                }
+            }
+        }
+        let Some(machines) = &self.machines else { return Vec::new() };
+        let mut problems = machines.collect(directory, !was_valid);
+        // What is not here is kept there.
+        let remove = problems.is_empty();
+        problems.extend(machines.finish(remove));
+        problems
+    }
+}
+
+/// On each machine, for faults. They know how the nodes' processes are found, and find them now: a fault without a process would have no effect.
+fn start_agents(inventory: &Inventory, run: &str, run_tag: &RunTag) -> Result<SshTestbed> {
+    let (count, process) = (inventory.machines.len(), inventory.process.as_ref());
+    let agents = SshTestbed::build(inventory, count, run, run_tag, Sent::default(), process)?;
+    let found = agents.find_processes();
+    if found.is_err() {
+        agents.finish(true).iter().for_each(|problem| tracing::warn!("{problem}"));
+    }
+    found.map(|()| agents)
+}
