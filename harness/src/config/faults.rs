@@ -32,8 +32,6 @@ pub(crate) fn tolerated() -> impl Iterator<Item = &'static str> {
 #[serde(rename_all = "kebab-case")]
 pub enum ClockBy {
     /// The system's own clock; or the real clocks of machines (`real-clock` in hosts.toml)
-    #[value(alias = "orders")]
-    #[serde(alias = "orders")]
     Own,
     /// The wall clock of the process, by the library libfaketime; works for dynamically linked programs that are not written in Go
     Libfaketime,

@@ -70,11 +70,10 @@ pub enum Checks {
 }
 
 /// Declares the options once: the optional form (flags and file), the resolved form, the defaults, and what joins them.
-/// `[was "old-name"]`: files may use the old name, too, so that older runs can be read; the command line may not.
 macro_rules! options {
     ($(
         $(#[doc = $doc:literal])+
-        $([$($argument:tt)+])? $field:ident $([was $old:literal])?
+        $([$($argument:tt)+])? $field:ident
             : $type:ty $([serde $with:literal / $with_option:literal])? = $default:expr;
     )+) => {
         /// Options of `labrys test`; what is absent has its default.
@@ -84,7 +83,6 @@ macro_rules! options {
             $(
                 $(#[doc = $doc])+
                 #[arg(long $(, $($argument)+)?)]
-                $(#[serde(alias = $old)])?
                 $(#[serde(with = $with_option)])?
                 pub $field: Option<$type>,
             )+
@@ -95,23 +93,6 @@ macro_rules! options {
             /// their defaults. Unset: true, but false for a campaign file
             #[arg(long, value_name = "BOOL")]
             pub swarm: Option<bool>,
-            // Options that are elsewhere now, as files of older runs have them. They are read, and `or` puts them in their place.
-            #[arg(skip)]
-            #[doc(hidden)]
-            #[serde(alias = "tuned")]
-            pub randomize_store: Option<bool>,
-            #[arg(skip)]
-            #[doc(hidden)]
-            pub election_timeout: Option<String>,
-            #[arg(skip)]
-            #[doc(hidden)]
-            pub pre_vote: Option<bool>,
-            #[arg(skip)]
-            #[doc(hidden)]
-            pub check_quorum: Option<bool>,
-            #[arg(skip)]
-            #[doc(hidden)]
-            pub read_mode: Option<String>,
         }
 
         /// A complete test configuration.
@@ -131,8 +112,8 @@ macro_rules! options {
         impl TestOptions {
             /// These options, and `other`'s where these say nothing.
             pub fn or(self, other: TestOptions) -> TestOptions {
-                let option = joined(self.system_options(), other.system_options());
-                let simulation = self.simulation_options().or(other.simulation_options());
+                let option = joined(self.option.clone(), other.option.clone());
+                let simulation = self.simulation.or(other.simulation);
                 let swarm = self.swarm.or(other.swarm);
                 let secret = joined(self.secret.clone(), other.secret.clone());
                 let rest = TestOptions { $($field: self.$field.or(other.$field),)+ ..TestOptions::default() };
@@ -152,13 +133,10 @@ macro_rules! options {
                 let nodes_was_given = self.nodes.is_some();
                 let consistency_was_given = self.consistency.is_some();
                 let (fault_free, fault_free_every) = (self.fault_free, self.fault_free_every);
-                let option = self.system_options();
-                let simulation = self.simulation_options().unwrap_or_default();
                 let mut config = TestConfig {
                     $($field: self.$field.unwrap_or_else(|| $default(fresh_seed)),)+
-                    simulation,
+                    simulation: self.simulation.unwrap_or_default(),
                 };
-                config.option = option.unwrap_or_default();
                 if !nodes_was_given && !config.hosts.machines.is_empty() {
                     config.nodes = config.hosts.machines.len();
                 }
@@ -213,11 +191,11 @@ options! {
     /// Length of the fault-free periods, in which the cluster can recover. 0s: no such periods. Unset: one --nemesis-interval; if that is
     /// 0s, ten times --failover-time
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    fault_free [was "quiet"]: Duration [serde "humantime_serde" / "humantime_serde::option"]
+    fault_free: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::from_secs(5);
     /// Time with faults between two fault-free periods. Unset: six times --nemesis-interval; if that is 0s, sixty times --failover-time
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    fault_free_every [was "quiet-every"]: Duration [serde "humantime_serde" / "humantime_serde::option"]
+    fault_free_every: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::from_secs(30);
     /// Largest share of the time, in percent, in which planned faults may leave the cluster without a majority or a leader. Longer ones are
     /// shortened or left out; one with several steps is planned whole or not at all. On real nodes, faults also rest while more of the seconds have
@@ -227,7 +205,7 @@ options! {
     /// Fault families that must take effect at least once each; otherwise the verdict is unknown. `all`: every family in this
     /// run
     [value_name = "FAMILY", value_delimiter = ',']
-    require_effect [was "require-bite"]: Vec<String> = |_| Vec::new();
+    require_effect: Vec<String> = |_| Vec::new();
     /// Seed of every random choice. Unset: a new seed, which the run prints
     [value_name = "U64"] seed: Seed = |fresh: Seed| fresh;
     /// Number of keys in use at the same time, at most the number of client threads
@@ -244,9 +222,9 @@ options! {
     /// needs root)
     [value_name = "fuse|journaled|ext4"] disk: DiskKind = |_| DiskKind::Fuse;
     /// System under test: a name from `labrys systems`, or the path of a description; see docs/systems.md
-    [value_name = "NAME|PATH"] system [was "db"]: String = |_| DEFAULT_SYSTEM.to_owned();
+    [value_name = "NAME|PATH"] system: String = |_| DEFAULT_SYSTEM.to_owned();
     /// Option of the system under test, e.g. read-mode=lease; repeatable. `labrys system show NAME` lists them
-    [value_name = "NAME=VALUE"] option [was "store-option"]: Vec<String> = |_| Vec::new();
+    [value_name = "NAME=VALUE"] option: Vec<String> = |_| Vec::new();
     /// Option or environment variable whose value must not appear in the files and output of the run; repeatable. See SECURITY.md
     [value_name = "NAME"] secret: Vec<String> = |_| Vec::new();
     /// Directory in which the run directories are created
@@ -269,11 +247,11 @@ options! {
     check_time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(120);
     /// Longest time without a successful operation; a longer outage makes the run invalid. 0s: no limit
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    max_outage [was "longest-outage"]: Duration [serde "humantime_serde" / "humantime_serde::option"]
+    max_outage: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::ZERO;
     /// Largest share of the run, in percent, that outages of 500 ms or more may take. 100: no limit
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
-    max_outage_percent [was "most-outage-percent"]: u8 = |_| 100;
+    max_outage_percent: u8 = |_| 100;
     /// Longest time from the end of a fault to the next successful operation; a longer one makes the run invalid. 0s: no limit
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_recovery: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
@@ -297,25 +275,6 @@ options! {
 }
 
 impl TestOptions {
-    /// The options of the system, also those of files of older runs.
-    fn system_options(&self) -> Option<Vec<String>> {
-        let timeout = self.election_timeout.as_deref().and_then(|text| humantime::parse_duration(text).ok());
-        let older = [
-            timeout.map(|timeout| format!("election-timeout-ms={}", timeout.as_millis())),
-            self.pre_vote.map(|value| format!("pre-vote={value}")),
-            self.check_quorum.map(|value| format!("check-quorum={value}")),
-            self.read_mode.as_ref().map(|value| format!("read-mode={value}")),
-        ];
-        let older: Vec<String> = older.into_iter().flatten().collect();
-        joined(self.option.clone(), (!older.is_empty()).then_some(older))
-    }
-
-    /// The options of the simulator, also those of files of older runs.
-    fn simulation_options(&self) -> Option<SimulationOptions> {
-        let Some(randomize_store) = self.randomize_store else { return self.simulation.clone() };
-        Some(SimulationOptions { randomize_store, ..self.simulation.clone().unwrap_or_default() })
-    }
-
     /// Reads a campaign file.
     pub fn read(path: &Path) -> Result<TestOptions, ConfigError> {
         let text = std::fs::read_to_string(path)

@@ -45,11 +45,11 @@ fn flags_win_over_the_file_and_the_file_over_the_defaults() {
 }
 
 #[test]
-fn options_of_the_system_are_joined_by_name_also_those_of_older_files() {
-    let older = "store-option = ['a=2', 'b=3']\nread-mode = 'lease'\nelection-timeout = '1s'\ndb = 'x'";
-    let config = options("option = ['a=1']").or(options(older)).resolve(Seed(1)).expect("valid");
-    assert_eq!(config.option, ["a=1", "b=3", "election-timeout-ms=1000", "read-mode=lease"]);
-    assert_eq!((config.system.as_str(), config.system_option("b")), ("x", Some("3")));
+fn system_options_are_merged_by_name() {
+    let file = options("option = ['a=2', 'b=3']");
+    let config = options("option = ['a=1']").or(file).resolve(Seed(1)).expect("valid");
+    assert_eq!(config.option, ["a=1", "b=3"]);
+    assert_eq!(config.system_option("b"), Some("3"));
 }
 
 #[test]
@@ -60,19 +60,6 @@ fn options_are_written_as_a_campaign_that_leaves_out_the_same() {
         let written = options(text).to_toml();
         assert_eq!(options(&written), options(text), "{written}");
     }
-}
-
-#[test]
-fn a_recorded_run_with_the_old_names_of_options_can_be_repeated() {
-    let now = "fault-free = '1s'\nfault-free-every = '9s'\nrequire-effect = ['kill']\nmax-outage = '8s'\n\
-               max-outage-percent = 15\n[simulation]\nrandomize-store = false";
-    let before = "quiet = '1s'\nquiet-every = '9s'\nrequire-bite = ['kill']\ntuned = false\n\
-                  longest-outage = '8s'\nmost-outage-percent = 15";
-    let now = config(now);
-    assert_eq!(config(before), now);
-    assert!(now.to_toml().contains("max-outage = \"8s\""));
-    assert_eq!(config("randomize-store = false").simulation, now.simulation);
-    assert_eq!(config("randomize-store = true").simulation, SimulationOptions::default());
 }
 
 #[test]

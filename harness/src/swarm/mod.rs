@@ -118,7 +118,7 @@ fn weight_of(workload: &str) -> u32 {
 /// Whether the user has chosen a value for the option of the system that `option` (`NAME=VALUE`) names.
 fn is_given(given: &TestOptions, option: &str) -> bool {
     let name = |option: &str| option.split('=').next().unwrap_or_default().to_owned();
-    given.system_options().iter().flatten().any(|other| name(other) == name(option))
+    given.option.iter().flatten().any(|other| name(other) == name(option))
 }
 
 /// The name of a liveness check in `unless` of a description.
@@ -279,7 +279,7 @@ impl<'a> Swarm<'a> {
 
     /// With the options that are given, and those that were drawn.
     fn failover_time(&self, drawn: &[String]) -> Duration {
-        let options = [self.given.system_options().unwrap_or_default(), drawn.to_vec()].concat();
+        let options = [self.given.option.clone().unwrap_or_default(), drawn.to_vec()].concat();
         let described = || self.description.failover(&options).unwrap_or(tables::FAILOVER_TIME);
         self.given.failover_time.unwrap_or_else(described)
     }
@@ -410,7 +410,7 @@ impl<'a> Swarm<'a> {
     /// Options of the system, one value for each that says from which ones to draw. And what the run must not have because of these options, or
     /// those that the user has chosen.
     fn system_options(&self) -> (Vec<String>, BTreeSet<&'a str>) {
-        let (given, run) = (self.given.system_options().unwrap_or_default(), self.contents());
+        let (given, run) = (self.given.option.clone().unwrap_or_default(), self.contents());
         let is_possible = |option: &String| given.contains(option) || !is_given(self.given, option);
         let is_right = |choice: &&Choice| {
             // What a list of faults has is not known here.

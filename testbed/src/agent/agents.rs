@@ -90,7 +90,7 @@ impl Agents {
     }
 
     /// On all its nodes; where one of them cannot, it is undone on the others.
-    pub fn apply(&mut self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
+    pub(super) fn apply(&mut self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
         self.journal(&Entry::Intent { fault_id, resolved: resolved.clone() })?;
         let all = self.all();
         let said = self.ask(&all, Step::Apply, &Request::Apply { fault_id, resolved: resolved.clone() });
@@ -115,7 +115,7 @@ impl Agents {
         }))
     }
 
-    pub fn undo(&mut self, fault_id: u64) -> Result<FaultReport, ClientError> {
+    pub(super) fn undo(&mut self, fault_id: u64) -> Result<FaultReport, ClientError> {
         let Some(nodes) = self.applied.get(&fault_id).cloned() else {
             return Ok(FaultReport { fault_id, ..FaultReport::default() });
         };
@@ -134,7 +134,7 @@ impl Agents {
         }))
     }
 
-    pub fn undo_all(&mut self) -> Result<Vec<FaultReport>, ClientError> {
+    pub(super) fn undo_all(&mut self) -> Result<Vec<FaultReport>, ClientError> {
         let said = self.ask(&self.all(), Step::Undo, &Request::UndoAll);
         let mut known: Vec<FaultReport> = Vec::new();
         // All that is applied, if an agent cannot say what of it is on its node.
@@ -176,7 +176,7 @@ impl Agents {
     }
 
     /// Each agent learns of all, as each is told of faults on several nodes.
-    pub fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
+    pub(super) fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
         let said = self.ask(&self.all(), Step::Apply, &Request::SetDaemons { daemons });
         let failed = said.into_iter().find_map(|(node, said)| Some((node, said.err()?)));
         failed.map_or(Ok(()), |(node, refusal)| Err(refused(format!("{node}: {}", refusal.failure))))
