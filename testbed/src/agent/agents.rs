@@ -90,7 +90,11 @@ impl Agents {
     }
 
     /// On all its nodes; where one of them cannot, it is undone on the others.
-    pub(super) fn apply(&mut self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
+    pub(super) fn apply(
+        &mut self,
+        fault_id: u64,
+        resolved: &Fault<Nodes>,
+    ) -> Result<FaultReport, ClientError> {
         self.journal(&Entry::Intent { fault_id, resolved: resolved.clone() })?;
         let all = self.all();
         let said = self.ask(&all, Step::Apply, &Request::Apply { fault_id, resolved: resolved.clone() });
