@@ -11,6 +11,8 @@ use crate::types::{AppendRejection, Entry, LogIndex, Message, MessageBody, NodeI
 
 /// Terms from here on are taken for nonsense: no cluster gets there, and adding to them must never overflow.
 const TERM_LIMIT: Term = Term(1 << 62);
+/// The most that one message can raise a node's term. Reaching `TERM_LIMIT` takes 2^38 messages.
+const MAX_TERM_STEP: u64 = 1 << 24;
 
 impl Node {
     /// A message arrived: the rules about terms that all messages share, then the message's own (paper 5.1).
@@ -39,6 +41,11 @@ impl Node {
                 return Ok(());
             }
             _ => {}
+        }
+        let max_term = Term(self.hard_state.term.0.saturating_add(MAX_TERM_STEP));
+        if term > max_term {
+            self.on_distant_term(from, max_term);
+            return Ok(());
         }
         if term > self.hard_state.term {
             self.later_term(term);
@@ -72,6 +79,18 @@ impl Node {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Handles a message whose term is beyond `max_term`. The message itself is dropped.
+    ///
+    /// Adopting its term would let one forged message exhaust the terms, after which no election is possible. Always ignoring it
+    /// would strand a node that really is that far behind. So the node advances to `max_term`, which is always safe in Raft, and
+    /// catches up over the sender's retries. A non-member is ignored while there is a live leader: it can be a legitimate
+    /// leader only of a node that is joining or lagging, and such a node hears from no other.
+    fn on_distant_term(&mut self, from: NodeId, max_term: Term) {
+        if self.membership().contains(from) || !self.has_live_leader() {
+            self.later_term(max_term);
+        }
     }
 
     /// Lets the sender of a request of an old term know that it is old. The answer is of the present term, which the sender

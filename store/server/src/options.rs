@@ -96,6 +96,9 @@ pub struct Flags {
     /// Who may talk to this node. Its peers need the same.
     #[command(flatten)]
     pub security: SecurityFiles,
+    /// File with a second token, required for Raft traffic only. Give it to every node and to no client.
+    #[arg(long, value_name = "FILE")]
+    pub peer_token_file: Option<PathBuf>,
     /// Seed of the randomised election timeouts [default: drawn from the system].
     #[arg(long, value_name = "NUMBER")]
     pub seed: Option<u64>,
@@ -178,7 +181,7 @@ pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOpti
     server.snapshots.entries = flags.snapshot_entries.max(1);
     server.raft.max_pending = flags.max_inflight_requests.get();
     server.metrics_listen = flags.metrics_listen;
-    server.security = Security::load(&flags.security)?;
+    server.security = Security::load(&flags.security)?.with_peer_token(flags.peer_token_file.as_deref())?;
     server.clock_file = flags.clock_file;
     server.wall_clock = flags.wall_clock;
     server.failpoints = flags.failpoints;

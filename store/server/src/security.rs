@@ -6,16 +6,22 @@
 //! - The token is a secret that each call carries: `authorization: Bearer TOKEN` (RFC 6750, section 2.1). A node looks at it before it
 //!   reads anything else of a call. Without TLS, it can be read on the network.
 //!
-//! There are no roles: a client with access may do everything.
+//! Raft traffic also needs a peer's credentials: see [`Security::admit_peer`]. Clients have no roles: each may make every other call.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use rustls::RootCertStore;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use subtle::ConstantTimeEq;
 use thiserror::Error;
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, ServerTlsConfig};
 use tonic::{Request, Status};
@@ -25,6 +31,7 @@ use crate::client::transport::chain;
 /// A client that connects and then says nothing is given up after this time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const AUTHORIZATION: &str = "authorization";
+const PEER_AUTHORIZATION: &str = "labrys-peer-authorization";
 
 /// Where certificate, key, CA and token are: flags of a node and of `ctl`.
 #[derive(Args, Clone, Debug, Default)]
@@ -59,6 +66,9 @@ pub struct Security {
     identity: Option<Identity>,
     ca: Option<Certificate>,
     token: Token,
+    peer_token: Token,
+    /// Verifies the certificates of peers. Present if `ca` is.
+    peer_verifier: Option<Arc<WebPkiServerVerifier>>,
 }
 
 impl fmt::Debug for Security {
@@ -75,7 +85,7 @@ impl Security {
         let certificate = read("tls-certificate", files.tls_certificate.as_deref(), "BEGIN CERTIFICATE")?;
         let key = read("tls-key", files.tls_key.as_deref(), "PRIVATE KEY")?;
         let identity = certificate.zip(key).map(|(certificate, key)| Identity::from_pem(certificate, key));
-        let token = read("token-file", files.token_file.as_deref(), "")?;
+        let token = Token::load("token-file", files.token_file.as_deref(), AUTHORIZATION)?;
         let flawed = |flag, file: &Option<PathBuf>, problem| SecurityError {
             flag,
             file: file.clone().unwrap_or_default(),
@@ -90,9 +100,15 @@ impl Security {
             fits(ClientTlsConfig::new().identity(identity.clone()))
                 .map_err(|error| flawed("tls-certificate", &files.tls_certificate, chain(&error)))?;
         }
-        let token = token.map_or(Ok(Token::default()), |secret| Token::new(secret.trim()));
-        let token = token.map_err(|problem| flawed("token-file", &files.token_file, problem.to_owned()))?;
-        Ok(Security { identity, ca, token })
+        let peer_verifier = ca.as_ref().map(server_verifier).transpose();
+        let peer_verifier =
+            peer_verifier.map_err(|error| flawed("tls-ca", &files.tls_ca, error.to_string()))?;
+        Ok(Security { identity, ca, token, peer_token: Token::default(), peer_verifier })
+    }
+
+    /// Loads the token that Raft traffic must carry, if `file` is given.
+    pub fn with_peer_token(self, file: Option<&Path>) -> Result<Security, SecurityError> {
+        Ok(Security { peer_token: Token::load("peer-token-file", file, PEER_AUTHORIZATION)?, ..self })
     }
 
     /// For a node; `None`: it talks in plain text.
@@ -115,45 +131,90 @@ impl Security {
         self.token.clone()
     }
 
-    /// Lets a call pass that carries the token, if there is one. How long that takes depends only on the length of what it carries, so
-    /// that it cannot be guessed letter by letter.
+    /// Returns the token that a node adds to its Raft traffic.
+    pub fn peer_token(&self) -> Token {
+        self.peer_token.clone()
+    }
+
+    /// Rejects a call that lacks the configured token.
     pub fn admit(&self, request: Request<()>) -> Result<Request<()>, Status> {
-        let Token(Some(token)) = &self.token else { return Ok(request) };
-        let Some(shown) = request.metadata().get(AUTHORIZATION) else {
-            return Err(Status::unauthenticated(
-                "the call has no token. This node wants `authorization: Bearer TOKEN` (--token-file)",
-            ));
+        self.token.verify(request.metadata(), "token", "--token-file")?;
+        Ok(request)
+    }
+
+    /// Rejects Raft traffic from a caller that lacks a peer's credentials, as far as any are configured.
+    ///
+    /// The call must carry the peer token. Under TLS, `certificates` must also be a chain that this node would accept from the server
+    /// at the caller's `address`: valid for that host, and not restricted to client authentication.
+    pub fn admit_peer(
+        &self,
+        metadata: &MetadataMap,
+        certificates: &[CertificateDer<'_>],
+        address: Option<&str>,
+    ) -> Result<(), Status> {
+        self.peer_token.verify(metadata, "peer token", "--peer-token-file")?;
+        let Some(verifier) = &self.peer_verifier else { return Ok(()) };
+        let reject = |why: &dyn fmt::Display| {
+            Status::unauthenticated(format!("Raft traffic requires the certificate of a node: {why}"))
         };
-        if bool::from(shown.as_encoded_bytes().ct_eq(token.as_encoded_bytes())) {
-            Ok(request)
-        } else {
-            Err(Status::unauthenticated("the call has another token than this node's --token-file"))
-        }
+        let (leaf, intermediates) =
+            certificates.split_first().ok_or_else(|| reject(&"none was presented"))?;
+        let host = address.and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
+        let host = host.and_then(|host| ServerName::try_from(host.trim_matches(['[', ']'])).ok());
+        let host = host.ok_or_else(|| reject(&"the caller gave no valid address"))?;
+        let verified = verifier.verify_server_cert(leaf, intermediates, &host, &[], UnixTime::now());
+        verified.map(drop).map_err(|error| reject(&error))
     }
 }
 
-/// What a client puts into each of its calls: the secret, if there is one.
+fn server_verifier(ca: &Certificate) -> Result<Arc<WebPkiServerVerifier>, Box<dyn std::error::Error>> {
+    let mut roots = RootCertStore::empty();
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(ca.get_ref()).collect();
+    roots.add_parsable_certificates(certificates?);
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    Ok(WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build()?)
+}
+
+/// An optional bearer token, with the name of the header that carries it.
 #[derive(Clone, Default)]
-pub struct Token(Option<MetadataValue<Ascii>>);
+pub struct Token(Option<(&'static str, MetadataValue<Ascii>)>);
 
 impl Token {
-    fn new(secret: &str) -> Result<Token, &'static str> {
-        let problem = "a token is one word of visible ASCII characters";
-        if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(problem);
-        }
-        let mut value: MetadataValue<Ascii> = format!("Bearer {secret}").parse().map_err(|_| problem)?;
-        // Keeps it out of debug texts and of the tables of header compression.
+    fn load(flag: &'static str, file: Option<&Path>, header: &'static str) -> Result<Token, SecurityError> {
+        let Some((file, text)) = file.zip(read(flag, file, "")?) else { return Ok(Token::default()) };
+        let secret = text.trim();
+        let is_word = !secret.is_empty() && secret.bytes().all(|byte| byte.is_ascii_graphic());
+        let value = format!("Bearer {secret}").parse::<MetadataValue<Ascii>>().ok().filter(|_| is_word);
+        let problem = "a token must be one word of visible ASCII characters".to_owned();
+        let mut value = value.ok_or_else(|| SecurityError { flag, file: file.to_owned(), problem })?;
+        // Keeps it out of debug output and HPACK tables.
         value.set_sensitive(true);
-        Ok(Token(Some(value)))
+        Ok(Token(Some((header, value))))
+    }
+
+    pub(crate) fn insert_into(&self, metadata: &mut MetadataMap) {
+        if let Some((header, value)) = &self.0 {
+            metadata.insert(*header, value.clone());
+        }
+    }
+
+    /// Checks that `metadata` carries this token. The comparison is constant-time, so timing reveals only the token's length.
+    fn verify(&self, metadata: &MetadataMap, name: &str, flag: &str) -> Result<(), Status> {
+        let Some((header, expected)) = &self.0 else { return Ok(()) };
+        let problem = match metadata.get(*header) {
+            Some(given) if given.as_encoded_bytes().ct_eq(expected.as_encoded_bytes()).into() => {
+                return Ok(());
+            }
+            Some(_) => format!("wrong {name}: it does not match this node's {flag}"),
+            None => format!("missing {name}: this node requires `{header}: Bearer TOKEN` ({flag})"),
+        };
+        Err(Status::unauthenticated(problem))
     }
 }
 
 impl Interceptor for Token {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(token) = &self.0 {
-            request.metadata_mut().insert(AUTHORIZATION, token.clone());
-        }
+        self.insert_into(request.metadata_mut());
         Ok(request)
     }
 }

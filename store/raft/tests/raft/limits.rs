@@ -305,6 +305,48 @@ fn a_driver_that_claims_what_was_never_handed_out_is_stopped() {
     }
 }
 
+/// The highest term that passes validation.
+const HUGE_TERM: u64 = (1 << 62) - 1;
+
+fn heartbeat(from: u64, term: u64) -> Input {
+    let (prev_index, prev_term, commit) = (LogIndex(0), Term(0), LogIndex(0));
+    message(from, term, MessageBody::Append { prev_index, prev_term, entries: Vec::new(), commit, round: 1 })
+}
+
+#[test]
+fn a_huge_term_from_a_non_member_does_not_disturb_a_live_leader() {
+    let mut follower = start(config(1, 3), Vec::new(), 0).expect("a valid configuration");
+    step(&mut follower, heartbeat(2, 1));
+    for mut node in [leader(config(1, 3)), follower] {
+        let before = node.status();
+        assert_eq!(step(&mut node, heartbeat(99, HUGE_TERM)), []);
+        assert_eq!(node.status(), before);
+    }
+}
+
+#[test]
+fn a_huge_term_from_any_sender_leaves_terms_for_later_elections() {
+    for from in [2, 99] {
+        let mut node = start(config(1, 3), Vec::new(), 0).expect("a valid configuration");
+        step(&mut node, heartbeat(from, HUGE_TERM));
+        let next_term = node.status().term.0 + 1;
+        step(&mut node, heartbeat(3, next_term));
+        assert_eq!(node.status().leader, Some(NodeId(3)));
+    }
+}
+
+#[test]
+fn a_node_far_behind_catches_up_with_an_unknown_leader() {
+    let joining = Config { initial: Membership::default(), ..config(1, 3) };
+    for config in [joining, config(1, 3)] {
+        for (term, heartbeats) in [(1000, 1), (1 << 26, 4)] {
+            let mut node = start(config.clone(), Vec::new(), 0).expect("a valid configuration");
+            (0..heartbeats).for_each(|_| drop(step(&mut node, heartbeat(7, term))));
+            assert_eq!((node.status().term, node.status().leader), (Term(term), Some(NodeId(7))));
+        }
+    }
+}
+
 /// Small numbers, that nearly fit, and huge ones.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![8 => 0..6_u64, 1 => Just(u64::MAX), 1 => Just(1 << 62), 1 => any::<u64>()]

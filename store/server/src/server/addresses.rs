@@ -1,49 +1,65 @@
-//! Where the nodes are reached: what the command line says, what the configuration in the log says, and, for a node that knows
-//! no configuration yet, what whoever spoke to it has said about itself. What was said first is believed.
+//! The addresses of the nodes. They come from the command line, from the configurations in the log, and from peers that introduce
+//! themselves, which is how a joining or lagging node learns where to answer an unknown leader. The first address of a node wins.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use labrys_raft::{Membership, NodeId};
 
-/// Most addresses kept: far more than a cluster ever has nodes.
-const MAX_ADDRESSES: usize = 1024;
+/// Maximum number of nodes known only from their own introductions. Each costs an outbound connection.
+const MAX_UNCONFIRMED: usize = 16;
 
-/// The addresses, shared by the node loop and the services.
+/// The address book, shared by the node loop and the services.
 #[derive(Clone, Debug, Default)]
 pub struct Addresses {
-    known: Arc<Mutex<BTreeMap<NodeId, String>>>,
+    book: Arc<Mutex<Book>>,
+}
+
+#[derive(Debug, Default)]
+struct Book {
+    known: BTreeMap<NodeId, String>,
+    /// The nodes in `known` that neither the command line nor a configuration has named, oldest first.
+    unconfirmed: VecDeque<NodeId>,
 }
 
 impl Addresses {
     pub fn new(known: BTreeMap<NodeId, String>) -> Addresses {
-        Addresses { known: Arc::new(Mutex::new(known)) }
+        Addresses { book: Arc::new(Mutex::new(Book { known, unconfirmed: VecDeque::new() })) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Book> {
+        self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where `node` is reached, if that is known.
     pub fn of(&self, node: NodeId) -> Option<String> {
-        self.lock().get(&node).cloned()
+        self.lock().known.get(&node).cloned()
     }
 
-    /// All that are known, by ascending id.
     pub fn all(&self) -> BTreeMap<NodeId, String> {
-        self.lock().clone()
+        self.lock().known.clone()
     }
 
-    /// `node` is reached at `address`, unless another address is known already. Without a node or an address nothing is learnt.
-    pub fn learn(&self, node: NodeId, address: &str) {
-        let mut known = self.lock();
-        if node.0 != 0 && !address.is_empty() && known.len() < MAX_ADDRESSES {
-            known.entry(node).or_insert_with(|| address.to_owned());
+    /// Records the address that `node` claims, unless it already has one. May drop the oldest unconfirmed node.
+    pub fn learn_introduced(&self, node: NodeId, address: &str) {
+        let mut book = self.lock();
+        if address.is_empty() || book.known.contains_key(&node) {
+            return;
+        }
+        book.known.insert(node, address.to_owned());
+        book.unconfirmed.push_back(node);
+        if book.unconfirmed.len() > MAX_UNCONFIRMED
+            && let Some(oldest) = book.unconfirmed.pop_front()
+        {
+            book.known.remove(&oldest);
         }
     }
 
     pub fn learn_members(&self, membership: &Membership) {
-        membership.addresses.iter().for_each(|(node, address)| self.learn(*node, address));
+        let mut book = self.lock();
+        for (node, address) in membership.addresses.iter().filter(|(_, address)| !address.is_empty()) {
+            book.known.entry(*node).or_insert_with(|| address.clone());
+        }
+        book.unconfirmed.retain(|node| !membership.contains(*node));
     }
 }
 
@@ -54,10 +70,20 @@ mod tests {
     #[test]
     fn the_first_address_of_a_node_is_kept() {
         let addresses = Addresses::new(BTreeMap::from([(NodeId(1), "a:1".to_owned())]));
-        addresses.learn(NodeId(1), "b:1");
-        addresses.learn(NodeId(2), "c:1");
-        addresses.learn(NodeId(3), "");
+        addresses.learn_introduced(NodeId(1), "b:1");
+        addresses.learn_introduced(NodeId(2), "c:1");
+        addresses.learn_introduced(NodeId(3), "");
         let known: Vec<_> = (1..=3).map(|id| addresses.of(NodeId(id))).collect();
         assert_eq!(known, [Some("a:1".to_owned()), Some("c:1".to_owned()), None]);
+    }
+
+    #[test]
+    fn a_flood_of_introductions_is_bounded_and_displaces_no_member() {
+        let addresses = Addresses::default();
+        addresses.learn_introduced(NodeId(1), "a:1");
+        addresses.learn_members(&Membership::of_voters([NodeId(1)]));
+        (2..=2000).for_each(|id| addresses.learn_introduced(NodeId(id), "b:1"));
+        assert_eq!(addresses.all().len(), 1 + MAX_UNCONFIRMED);
+        assert!(addresses.of(NodeId(1)).is_some() && addresses.of(NodeId(2000)).is_some());
     }
 }

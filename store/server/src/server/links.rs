@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use tracing::{debug, warn};
 
 use crate::client::transport::{Connection, Remote, chain};
-use crate::security::hint;
+use crate::security::{Token, hint};
 
 /// Most messages that wait for one peer.
 const QUEUE_MESSAGES: usize = 1024;
@@ -62,6 +62,7 @@ const MAX_ADDRESS_BYTES: usize = 256;
 pub struct Introduction {
     pub node: NodeId,
     pub address: String,
+    pub peer_token: Token,
 }
 
 /// What the sender of a stream said about itself, if that makes sense.
@@ -149,6 +150,7 @@ async fn forward(
             request.metadata_mut().insert(name, value);
         }
     }
+    own.peer_token.insert_into(request.metadata_mut());
     let call = connection.deliver(request);
     tokio::pin!(call);
     let mut messages = Vec::new();

@@ -10,8 +10,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 use labrys_raft::Role;
-use tokio::net::TcpListener;
 
+use super::connections::Listener;
 use super::services::Services;
 use crate::api::NodeStatus;
 use crate::client::AttemptError;
@@ -55,7 +55,7 @@ impl Answered {
 }
 
 /// Serves until it is dropped.
-pub(super) async fn serve(listener: TcpListener, services: Services) -> std::io::Result<()> {
+pub(super) async fn serve(listener: Listener, services: Services) -> std::io::Result<()> {
     let router = Router::new().route("/metrics", get(metrics)).route("/health", get(health));
     axum::serve(listener, router.with_state(services)).await
 }

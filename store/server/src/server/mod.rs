@@ -13,6 +13,7 @@
 //! - `addresses`: where the nodes are reached;
 //! - [`clock`]: what a node counts its promises by, and how testers make it run wrong;
 //! - [`failpoints`]: places at which testers make a node pause, fail or end;
+//! - `connections`: the limit on inbound connections;
 //! - `links`: messages to the peers, which may be lost;
 //! - `services`: gRPC in, gRPC out; `metrics`: what a node says over plain HTTP;
 //! - `data_dir`: whose directory it is, and that only one process uses it;
@@ -20,6 +21,7 @@
 
 mod addresses;
 pub mod clock;
+mod connections;
 pub(crate) mod data_dir;
 mod disk_thread;
 pub mod failpoints;

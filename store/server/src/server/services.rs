@@ -10,9 +10,11 @@ use std::time::{Duration, Instant};
 use labrys_raft::{LogIndex, Message, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::server::TlsConnectInfo;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::addresses::Addresses;
+use super::connections::{Class, Usage};
 use super::disk_thread::DiskQueue;
 use super::failpoints::{FailpointCommand, Failpoints, PointStatus};
 use super::links;
@@ -24,6 +26,7 @@ use crate::api::{NodeStatus, SnapshotTaken, TimedRequest, WatchReply, WatchReque
 use crate::client::logic::Reply;
 use crate::machine::Revision;
 use crate::options::FAILPOINTS_VARIABLE;
+use crate::security::Security;
 
 /// No request waits for longer than this, whatever it says.
 const LONGEST_WAIT_MS: u64 = 3_600_000;
@@ -43,6 +46,7 @@ pub struct Services {
     pub answered: Arc<Answered>,
     /// What takes commands, if this node does.
     pub failpoints: Option<Arc<Failpoints>>,
+    pub security: Arc<Security>,
 }
 
 fn shutting_down() -> Status {
@@ -50,6 +54,20 @@ fn shutting_down() -> Status {
 }
 
 impl Services {
+    /// Checks that the caller has a peer's credentials, and then records its address.
+    fn admit_peer<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let introduction = links::introduction(request.metadata());
+        // A known address takes precedence over the one that the caller claims.
+        let address = introduction.clone().map(|(peer, claimed)| self.addresses.of(peer).unwrap_or(claimed));
+        let tls = request.extensions().get::<TlsConnectInfo<Arc<Usage>>>();
+        let certificates = tls.and_then(TlsConnectInfo::peer_certs).unwrap_or_default();
+        self.security.admit_peer(request.metadata(), &certificates, address.as_deref())?;
+        if let Some((peer, claimed)) = introduction {
+            self.addresses.learn_introduced(peer, &claimed);
+        }
+        Ok(())
+    }
+
     /// Sends what changes, until the watcher or the node has gone, or what comes next is compacted.
     async fn send_changes(
         &self,
@@ -117,11 +135,13 @@ impl Node for Services {
 
     /// A peer begins a stream of messages. A node that knows no configuration yet learns from this where to answer.
     async fn deliver(&self, request: Request<Streaming<Vec<Message>>>) -> Result<Response<()>, Status> {
-        if let Some((peer, address)) = links::introduction(request.metadata()) {
-            self.addresses.learn(peer, &address);
-        }
+        self.admit_peer(&request)?;
+        let usage = request.extensions().get::<Arc<Usage>>().cloned();
+        let record_use = || usage.iter().for_each(|usage| usage.record(Class::Peer));
+        record_use();
         let mut batches = request.into_inner();
         while let Some(messages) = batches.message().await? {
+            record_use();
             if !self.handle.deliver(messages) {
                 return Err(shutting_down());
             }

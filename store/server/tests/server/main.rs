@@ -7,6 +7,7 @@ mod cluster;
 mod common;
 mod data;
 mod failpoints;
+mod hostile;
 mod identity;
 mod limits;
 mod malformed;

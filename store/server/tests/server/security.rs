@@ -5,10 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Instant;
 
-use crate::common::PATIENCE;
 use crate::common::process::{Node, binary, free_address, refused};
+use crate::common::{PATIENCE, block_on};
+use labrys_store::api::node_client::NodeClient;
 use labrys_store::security::{Security, SecurityFiles};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+use tonic::transport::Endpoint;
+use tonic::{Code, Request, Status};
 
 const SECRET: &str = "the-quick-brown-fox";
 
@@ -38,8 +41,14 @@ impl Authority {
 
     /// The files of `name`, whose certificate, for these hosts, this authority has signed.
     fn sign(&self, name: &str, hosts: &[&str]) -> SecurityFiles {
+        self.sign_for(name, hosts, Vec::new())
+    }
+
+    /// Like `sign`, but restricts the certificate to `usages`, unless that is empty.
+    fn sign_for(&self, name: &str, hosts: &[&str], usages: Vec<ExtendedKeyUsagePurpose>) -> SecurityFiles {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut parameters = CertificateParams::new(hosts).unwrap();
+        parameters.extended_key_usages = usages;
         parameters.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().unwrap();
         let certificate = parameters.signed_by(&key, &self.issuer).unwrap();
@@ -73,6 +82,10 @@ struct Nodes {
 
 impl Nodes {
     fn start(files: &[&SecurityFiles]) -> Nodes {
+        Nodes::start_with(files, &[])
+    }
+
+    fn start_with(files: &[&SecurityFiles], more_flags: &[String]) -> Nodes {
         let directory = tempfile::tempdir().unwrap();
         let addresses: Vec<String> = files.iter().map(|_| free_address()).collect();
         let peers: Vec<String> =
@@ -82,6 +95,7 @@ impl Nodes {
             // No line has the secret, whoever it is for.
             command.env("LABRYS_LOG", "debug").args(["--id", &id.to_string(), "--peers", &peers.join(",")]);
             command.arg("--data-dir").arg(directory.path().join(format!("node-{id}"))).args(flags(files));
+            command.args(more_flags);
             Node::spawn(command)
         });
         Nodes { processes: processes.collect(), addresses, _directory: directory }
@@ -160,8 +174,8 @@ fn with_tls_and_a_token_only_who_has_both_gets_in() {
         SecurityFiles { token_file: token, tls_ca: node.tls_ca.clone(), ..stranger.sign("foreign", &[]) };
     let misled = SecurityFiles { tls_ca: stranger.sign("other", &[]).tls_ca, ..user.clone() };
     for (files, expected) in [
-        (SecurityFiles { token_file: None, ..user.clone() }, "the call has no token"),
-        (SecurityFiles { token_file: wrong, ..user.clone() }, "the call has another token"),
+        (SecurityFiles { token_file: None, ..user.clone() }, "missing token"),
+        (SecurityFiles { token_file: wrong, ..user.clone() }, "wrong token"),
         (plain, "the other side may want TLS"),
         (anonymous, "the other side wants a certificate"),
         (foreign, "the CA of the other side has not signed the certificate"),
@@ -198,7 +212,7 @@ fn a_peer_with_other_files_is_refused_and_both_sides_say_why() {
     let other_token = SecurityFiles { token_file: token("other", "another"), ..signed };
     let plain = SecurityFiles { token_file: node.token_file.clone(), ..SecurityFiles::default() };
     for (odd, of_node, of_odd) in
-        [(&other_token, "another token", "another token"), (&plain, "talks in plain text", "may want TLS")]
+        [(&other_token, "wrong token", "wrong token"), (&plain, "talks in plain text", "may want TLS")]
     {
         let mut nodes = Nodes::start(&[&node, &node, odd]);
         for (process, peer, expected) in [(0, 3, of_node), (1, 3, of_node), (2, 1, of_odd)] {
@@ -208,5 +222,65 @@ fn a_peer_with_other_files_is_refused_and_both_sides_say_why() {
         }
         nodes.addresses.pop();
         nodes.done(&node, &["put", "x", "1"]);
+    }
+}
+
+/// Opens a Raft stream to `address` with the credentials in `files` and the given headers.
+fn deliver(address: &str, files: &SecurityFiles, headers: &[(&'static str, &str)]) -> Result<(), Status> {
+    let security = Security::load(files).unwrap();
+    let endpoint = match security.client_tls() {
+        Some(tls) => Endpoint::from_shared(format!("https://{address}")).unwrap().tls_config(tls).unwrap(),
+        None => Endpoint::from_shared(format!("http://{address}")).unwrap(),
+    };
+    let mut request = Request::new(tokio_stream::once(Vec::new()));
+    for (name, value) in headers {
+        request.metadata_mut().insert(*name, value.parse().unwrap());
+    }
+    block_on(async {
+        let mut client = NodeClient::with_interceptor(endpoint.connect().await.unwrap(), security.token());
+        client.deliver(request).await.map(drop)
+    })
+}
+
+#[test]
+fn a_client_certificate_does_not_authorize_raft_traffic() {
+    let directory = tempfile::tempdir().unwrap();
+    let authority = Authority::new(directory.path(), "authority");
+    let node = authority.sign("node", &["127.0.0.1"]);
+    let nameless = authority.sign("nameless", &[]);
+    let other_host = authority.sign("other-host", &["10.9.9.9"]);
+    let client_only = authority.sign_for("client", &["127.0.0.1"], vec![ExtendedKeyUsagePurpose::ClientAuth]);
+    let nodes = Nodes::start(&[&node]);
+    nodes.done(&client_only, &["put", "x", "1"]);
+    let claim = |id, address| [("labrys-node", id), ("labrys-address", address)];
+    for (files, headers) in [
+        (&nameless, &[][..]),
+        (&nameless, &claim("9", "127.0.0.1:1")),
+        (&client_only, &claim("9", "127.0.0.1:1")),
+        (&other_host, &claim("1", "10.9.9.9:1")),
+    ] {
+        let status = deliver(&nodes.addresses[0], files, headers).unwrap_err();
+        assert_eq!(status.code(), Code::Unauthenticated, "{status}");
+    }
+    // A node that this one does not know yet, such as a leader that was added later.
+    deliver(&nodes.addresses[0], &node, &claim("9", "127.0.0.1:1")).unwrap();
+}
+
+#[test]
+fn the_client_token_does_not_authorize_raft_traffic_if_there_is_a_peer_token() {
+    let directory = tempfile::tempdir().unwrap();
+    let files =
+        SecurityFiles { token_file: written(directory.path(), "token", SECRET), ..SecurityFiles::default() };
+    let peer_token = written(directory.path(), "peer-token", "peers-only").unwrap();
+    let nodes =
+        Nodes::start_with(&[&files, &files], &[format!("--peer-token-file={}", peer_token.display())]);
+    nodes.done(&files, &["put", "x", "1"]);
+    let guess = format!("Bearer {SECRET}");
+    for (headers, expected) in [
+        (&[][..], "missing peer token"),
+        (&[("labrys-peer-authorization", guess.as_str())], "wrong peer token"),
+    ] {
+        let status = deliver(&nodes.addresses[0], &files, headers).unwrap_err();
+        assert!(status.code() == Code::Unauthenticated && status.message().contains(expected), "{status}");
     }
 }

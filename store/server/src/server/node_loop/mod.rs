@@ -237,7 +237,9 @@ impl NodeLoop {
     /// Begins links to all nodes with a known address, before there is anything to send: what is sent while a link has no
     /// connection yet is lost.
     fn connect_all(&mut self) {
-        for (node, address) in self.node.addresses.all() {
+        let addresses = self.node.addresses.all();
+        self.links.retain(|node, _| addresses.contains_key(node));
+        for (node, address) in addresses {
             if node != self.node.id && !self.links.contains_key(&node) {
                 self.links.extend((self.node.connect)(node, &address).map(|link| (node, link)));
             }

@@ -19,11 +19,11 @@ use labrys_raft::{LogIndex, NodeId};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::server::TcpIncoming;
 use tracing::{info, warn};
 
 use super::addresses::Addresses;
 use super::clock::Clock;
+use super::connections::{self, Class, Connections, Listener, Usage};
 use super::data_dir::{self, Identity, OpenedDirectory};
 use super::disk_thread::{self, DiskQueue};
 use super::failpoints::{FailpointCommand, Failpoints};
@@ -37,7 +37,6 @@ use crate::api::limits::MAX_MESSAGE_BYTES;
 use crate::api::node_server::NodeServer;
 use crate::client::transport::{Remote, chain};
 use crate::disk::RealDisk;
-use crate::security::Security;
 
 pub use errors::{Fatal, StartError};
 pub use options::ServerOptions;
@@ -93,10 +92,8 @@ impl Server {
         }
         let (term, snapshot) = (replica.raft().status().term.0, replica.raft().status().snapshot.0);
 
-        listener.set_nonblocking(true).map_err(system("use the listening socket"))?;
         let address = listener.local_addr().map_err(system("use the listening socket"))?;
-        let listener = TcpListener::from_std(listener).map_err(system("use the listening socket"))?;
-        let metrics_listener = metrics_listener(&options).map_err(system("listen on --metrics-listen"))?;
+        let (listener, metrics_listener) = listeners(listener, &options)?;
 
         let (fatal_sender, fatal) = mpsc::unbounded_channel();
         let disk = Arc::<DiskQueue>::default();
@@ -137,10 +134,11 @@ impl Server {
             disk: Arc::clone(&disk),
             answered: Arc::default(),
             failpoints: failpoints.clone(),
+            security: Arc::new(options.security),
         };
         let serving = async move {
             let ended = tokio::select! {
-                ended = serve(listener, &services, options.security, shutdown_asked) => ended,
+                ended = serve(listener, &services, shutdown_asked) => ended,
                 ended = serve_metrics(metrics_listener, &services) => ended,
             };
             if let Err(detail) = ended {
@@ -251,24 +249,34 @@ fn check_members(
 fn connector(options: &ServerOptions) -> Connect {
     let runtime = tokio::runtime::Handle::current();
     let address = options.peers.get(&options.raft.id.0).cloned().unwrap_or_default();
-    let own = links::Introduction { node: options.raft.id, address };
     let security = options.security.clone();
+    let own = links::Introduction { node: options.raft.id, address, peer_token: security.peer_token() };
     Box::new(move |peer, address| {
         let _entered = runtime.enter();
         Some(links::start(peer, Remote::new(address, &security).ok()?, own.clone()))
     })
 }
 
-/// Where metrics are served, if anywhere.
-fn metrics_listener(options: &ServerOptions) -> std::io::Result<Option<TcpListener>> {
-    let Some(address) = &options.metrics_listen else { return Ok(None) };
-    let listener = std::net::TcpListener::bind(address)?;
-    listener.set_nonblocking(true)?;
-    TcpListener::from_std(listener).map(Some)
+/// Returns the gRPC listener and the optional metrics listener, which share one connection limit.
+fn listeners(
+    grpc: std::net::TcpListener,
+    options: &ServerOptions,
+) -> Result<(Listener, Option<Listener>), StartError> {
+    let system = |action| move |source| StartError::System { action, source };
+    let limit = connections::default_limit().map_err(system("read the file descriptor limit"))?;
+    let connections = Connections::new(limit);
+    let limited = |socket: std::net::TcpListener| {
+        socket.set_nonblocking(true)?;
+        Ok(Listener { socket: TcpListener::from_std(socket)?, connections: Arc::clone(&connections) })
+    };
+    let grpc = limited(grpc).map_err(system("use the listening socket"))?;
+    let metrics =
+        options.metrics_listen.as_ref().map(|address| limited(std::net::TcpListener::bind(address)?));
+    Ok((grpc, metrics.transpose().map_err(system("listen on --metrics-listen"))?))
 }
 
 /// Serves metrics until it cannot.
-async fn serve_metrics(listener: Option<TcpListener>, services: &Services) -> Result<(), String> {
+async fn serve_metrics(listener: Option<Listener>, services: &Services) -> Result<(), String> {
     match listener {
         Some(listener) => metrics::serve(listener, services.clone()).await.map_err(|error| chain(&error)),
         None => std::future::pending().await,
@@ -277,17 +285,23 @@ async fn serve_metrics(listener: Option<TcpListener>, services: &Services) -> Re
 
 /// Serves clients and peers until it is asked to end, or cannot.
 async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     services: &Services,
-    security: Security,
     shutdown_asked: oneshot::Receiver<()>,
 ) -> Result<(), String> {
     let node = NodeServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let mut server = tonic::transport::Server::builder();
+    let security = Arc::clone(&services.security);
     if let Some(tls) = security.server_tls() {
         server = server.tls_config(tls).map_err(|error| chain(&error))?;
     }
-    let node = InterceptedService::new(node, move |call: tonic::Request<()>| security.admit(call));
+    let node = InterceptedService::new(node, move |call: tonic::Request<()>| {
+        let call = security.admit(call)?;
+        if let Some(usage) = call.extensions().get::<Arc<Usage>>() {
+            usage.record(Class::Client);
+        }
+        Ok(call)
+    });
     server
         .max_concurrent_streams(Some(MAX_STREAMS))
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
@@ -295,7 +309,7 @@ async fn serve(
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .add_service(node)
-        .serve_with_incoming_shutdown(TcpIncoming::from(listener).with_nodelay(Some(true)), async {
+        .serve_with_incoming_shutdown(listener.incoming(), async {
             let _ = shutdown_asked.await;
         })
         .await

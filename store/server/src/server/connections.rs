@@ -1,0 +1,275 @@
+//! Bounds the number of inbound connections, so that they cannot use up the file descriptors that the log, the snapshots and the
+//! outbound links need.
+//!
+//! A node at the limit keeps accepting: refusing would let idle connections lock out clients and peers. Each new connection evicts
+//! the least recently used connection of the most populous [`Class`]. A flood of one class therefore evicts only its own members,
+//! and never the few peer connections.
+//!
+//! Complexity: O(log connections) per accept below the limit, O(connections) at the limit.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use nix::sys::resource::{Resource, getrlimit};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio_stream::{Stream, StreamExt};
+use tonic::transport::server::Connected;
+use tracing::debug;
+
+/// Bounds memory when the file descriptor limit is high.
+const MAX_CONNECTIONS: usize = 16_384;
+/// Delay after a failed `accept`. The connection stays in the backlog, so an immediate retry would spin.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
+
+/// Returns the connection limit for this process: three quarters of its file descriptors.
+pub fn default_limit() -> io::Result<usize> {
+    let (soft, _) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    Ok(usize::try_from(soft / 4 * 3).unwrap_or(usize::MAX).clamp(1, MAX_CONNECTIONS))
+}
+
+/// The most privileged use of a connection so far.
+#[derive(Clone, Copy, Debug)]
+pub enum Class {
+    /// No authenticated call. Includes all metrics connections.
+    Anonymous,
+    Client,
+    Peer,
+}
+
+/// The class and last use of one connection. Request handlers find it among the request's extensions.
+#[derive(Debug)]
+pub struct Usage {
+    class: AtomicU8,
+    last_used: AtomicU64,
+    /// Logical clock shared by all connections.
+    clock: Arc<AtomicU64>,
+}
+
+impl Usage {
+    /// Marks the connection as just used, and promotes it to at least `class`.
+    pub fn record(&self, class: Class) {
+        self.class.fetch_max(class as u8, Ordering::Relaxed);
+        self.last_used.store(self.clock.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
+    }
+}
+
+struct Entry {
+    usage: Arc<Usage>,
+    /// Dropping it closes the connection.
+    _keep_open: oneshot::Sender<()>,
+}
+
+/// The inbound connections of all listeners of a node.
+pub struct Connections {
+    open: Mutex<BTreeMap<u64, Entry>>,
+    permits: Arc<Semaphore>,
+    clock: Arc<AtomicU64>,
+}
+
+impl Connections {
+    pub fn new(limit: usize) -> Arc<Connections> {
+        let permits = Arc::new(Semaphore::new(limit));
+        Arc::new(Connections { open: Mutex::default(), permits, clock: Arc::default() })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers `stream`. At the limit, first evicts another connection and waits until its socket is closed.
+    async fn admit(self: &Arc<Self>, stream: TcpStream) -> Connection {
+        let permit = match Arc::clone(&self.permits).try_acquire_owned() {
+            Ok(permit) => permit,
+            Err(_) => {
+                self.evict();
+                Arc::clone(&self.permits).acquire_owned().await.expect("the semaphore is never closed")
+            }
+        };
+        let id = self.clock.fetch_add(1, Ordering::Relaxed);
+        let (class, clock) = (AtomicU8::new(Class::Anonymous as u8), Arc::clone(&self.clock));
+        let usage = Arc::new(Usage { class, last_used: AtomicU64::new(id), clock });
+        let (keep_open, evicted) = oneshot::channel();
+        self.lock().insert(id, Entry { usage: Arc::clone(&usage), _keep_open: keep_open });
+        Connection { stream, id, usage, evicted, connections: Arc::clone(self), _permit: permit }
+    }
+
+    fn evict(&self) {
+        let mut open = self.lock();
+        // Indexed by class: its size, and the last use and id of its least recently used connection.
+        let mut classes = [(0_usize, (u64::MAX, u64::MAX)); 3];
+        for (id, Entry { usage, .. }) in open.iter() {
+            let (size, oldest) = &mut classes[usize::from(usage.class.load(Ordering::Relaxed))];
+            *size += 1;
+            *oldest = (*oldest).min((usage.last_used.load(Ordering::Relaxed), *id));
+        }
+        // `max_by_key` returns the last maximum, so a tie goes against the less privileged class.
+        if let Some((_, (_, id))) = classes.iter().rev().max_by_key(|(size, _)| *size) {
+            debug!("connection limit reached; evicting a connection");
+            open.remove(id);
+        }
+    }
+}
+
+/// A TCP listener whose connections count against a shared limit.
+pub struct Listener {
+    pub socket: TcpListener,
+    pub connections: Arc<Connections>,
+}
+
+impl Listener {
+    async fn next(&self) -> (Connection, SocketAddr) {
+        loop {
+            match self.socket.accept().await {
+                Ok((stream, address)) => {
+                    // Fails only for a connection that is already broken, which its first read reports.
+                    let _ = stream.set_nodelay(true);
+                    return (self.connections.admit(stream).await, address);
+                }
+                Err(error) => {
+                    debug!(%error, "cannot accept a connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                }
+            }
+        }
+    }
+
+    /// Returns the endless stream of accepted connections, in the form that tonic serves.
+    pub fn incoming(self) -> impl Stream<Item = io::Result<Connection>> {
+        let listeners = tokio_stream::iter(std::iter::repeat(Arc::new(self)));
+        listeners.then(|listener| async move { Ok(listener.next().await.0) })
+    }
+}
+
+impl axum::serve::Listener for Listener {
+    type Io = Connection;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Connection, SocketAddr) {
+        self.next().await
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+}
+
+/// An inbound connection. After eviction all its I/O fails, which makes the server drop it.
+pub struct Connection {
+    stream: TcpStream,
+    id: u64,
+    usage: Arc<Usage>,
+    evicted: oneshot::Receiver<()>,
+    connections: Arc<Connections>,
+    /// Declared after `stream`, so that it is released only after the socket is closed.
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Connection {
+    /// Returns the socket unless the connection was evicted. Registers the task to be woken by an eviction.
+    fn socket(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
+        if self.evicted.is_terminated() || Pin::new(&mut self.evicted).poll(context).is_ready() {
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "evicted at the connection limit"));
+        }
+        Ok(Pin::new(&mut self.stream))
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.connections.lock().remove(&self.id);
+    }
+}
+
+impl Connected for Connection {
+    type ConnectInfo = Arc<Usage>;
+
+    fn connect_info(&self) -> Arc<Usage> {
+        Arc::clone(&self.usage)
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.socket(context)?.poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.socket(context)?.poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.socket(context)?.poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket(context)?.poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket(context)?.poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    /// Opens a connection of `class`, served by a task that reads until an error. Returns its id and the client's end.
+    async fn open(listener: &Listener, class: Class) -> (u64, TcpStream) {
+        let client = TcpStream::connect(listener.socket.local_addr().unwrap()).await.unwrap();
+        let (mut connection, _) = listener.next().await;
+        connection.usage.record(class);
+        let id = connection.id;
+        tokio::spawn(async move { connection.read_u8().await });
+        (id, client)
+    }
+
+    #[tokio::test]
+    async fn a_flood_evicts_the_least_recently_used_connections_of_its_own_class() {
+        for flood in [Class::Anonymous, Class::Client] {
+            let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let listener = Listener { socket, connections: Connections::new(8) };
+            let peer = open(&listener, Class::Peer).await;
+            let client = open(&listener, Class::Client).await;
+            let mut flooding = Vec::new();
+            for _ in 0..20 {
+                if matches!(flood, Class::Client) {
+                    listener.connections.lock()[&client.0].usage.record(Class::Client);
+                }
+                flooding.push(open(&listener, flood).await);
+            }
+            let newest = flooding[14..].iter().map(|(id, _)| *id);
+            let expected: Vec<u64> = [peer.0, client.0].into_iter().chain(newest).collect();
+            assert_eq!(listener.connections.lock().keys().copied().collect::<Vec<_>>(), expected);
+            assert!(flooding[0].1.read_u8().await.is_err(), "an evicted connection is closed");
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! A cluster survives connection floods and Raft messages from non-members.
+
+use std::io::Write;
+use std::net::TcpStream;
+
+use crate::common::process::{Node, free_address, run};
+use crate::common::{Cluster, PATIENCE, block_on, client, leader_of, statuses_that};
+use labrys_store::api::node_client::NodeClient;
+use labrys_store::raft::{LogIndex, Message, MessageBody, NodeId, Term};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+/// Opens 1,030 connections that stay idle. Every other one sends the HTTP/2 preface first.
+fn flood(address: &str) -> Vec<TcpStream> {
+    let open = |number: usize| {
+        let mut stream = TcpStream::connect_timeout(&address.parse().unwrap(), PATIENCE).unwrap();
+        if number.is_multiple_of(2) {
+            stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
+        }
+        stream
+    };
+    (0..1030).map(open).collect()
+}
+
+/// The cluster has two nodes, so every write proves that they still reach each other.
+#[test]
+fn a_node_with_1024_file_descriptors_survives_1030_idle_connections() {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let (first, second, metrics) = (free_address(), free_address(), free_address());
+    let start = |id: u64, more: &[String]| {
+        let data_dir = directory.path().join(id.to_string()).display().to_string();
+        let flags =
+            [format!("--id={id}"), format!("--peers=1={first},2={second}"), format!("--data-dir={data_dir}")];
+        let node = Node::start_in_shell(&[], "ulimit -n 1024 && exec \"$@\"", &[&flags, more].concat());
+        node.event("listening");
+        node
+    };
+    let write_and_snapshot = |value: &'static str| {
+        block_on(async {
+            leader_of(&[&first, &second]).await;
+            client(&first).put("x", value, PATIENCE).await.unwrap();
+        });
+        let snapshot = run(&["ctl", "--timeout-ms=30000", "--endpoints", &first, "snapshot"]);
+        assert!(snapshot.status.success(), "{}", String::from_utf8_lossy(&snapshot.stderr));
+    };
+    let mut flooded = start(1, &[format!("--metrics-listen={metrics}")]);
+    let peer = start(2, &[]);
+    block_on(leader_of(&[&first, &second]));
+
+    let _idle = flood(&first);
+    write_and_snapshot("1");
+    let _idle_at_metrics_port = flood(&metrics);
+    // A restarted peer needs new connections in both directions.
+    drop(peer);
+    let _peer = start(2, &[]);
+    write_and_snapshot("2");
+    assert_eq!(flooded.child.try_wait().unwrap(), None, "the node exited");
+}
+
+#[test]
+fn a_cluster_survives_huge_terms_from_a_non_member() {
+    block_on(async {
+        let cluster = Cluster::start(3);
+        cluster.leader().await;
+        let (prev_index, prev_term, commit) = (LogIndex(0), Term(0), LogIndex(0));
+        let bodies = [
+            MessageBody::Append { prev_index, prev_term, entries: Vec::new(), commit, round: 1 },
+            MessageBody::Vote { last_index: prev_index, last_term: prev_term, is_transfer: true },
+            MessageBody::VoteReply { granted: false },
+        ];
+        for (id, address) in &cluster.peers {
+            let mut intruder = NodeClient::connect(format!("http://{address}")).await.unwrap();
+            for term in [u64::MAX, 1 << 40, (1 << 62) - 1].map(Term) {
+                let forge = |body| Message { from: NodeId(99), to: NodeId(*id), term, body };
+                intruder.deliver(tokio_stream::once(bodies.clone().map(forge).to_vec())).await.unwrap();
+            }
+        }
+        cluster.client(0).put("x", "1", PATIENCE).await.unwrap();
+        let addresses: Vec<&String> = cluster.peers.values().collect();
+        let statuses = statuses_that(&addresses, |all| all.iter().all(|status| status.key_count == 1)).await;
+        assert!(statuses.iter().all(|status| status.term < 1 << 40), "{statuses:?}");
+    });
+}
