@@ -246,7 +246,7 @@ fn a_campaign_by_one_command_survives_lost_connections_and_leaves_logs_and_nothi
         assert!(!node.join("data").exists(), "data of a valid run");
     }
     let log = fs::read_to_string(run.join("labrys.log")).unwrap();
-    assert_eq!(log.matches("the connection was made again").count(), COUNT, "{log}");
+    assert_eq!(log.matches("reconnected to the agent").count(), COUNT, "{log}");
     machines.expect_clean("a whole campaign");
     let directories = machines.on(1, &format!("ls {0} {0}/runs", machines.directory()));
     assert!(directories.stdout.contains("bin") && !directories.stdout.contains("n1"), "{directories:?}");
@@ -411,7 +411,10 @@ fn a_fault_that_ends_with_its_agent_says_so_in_the_schedule_and_the_run_goes_on(
         assert!(schedule.contains(part), "no {part} in {schedule}");
     }
     let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
-    assert!(history.contains("s early on n3 by the next agent"), "the report draws what is in the history");
+    assert!(
+        history.contains("s early on n3 by a restarted agent"),
+        "the report draws what is in the history"
+    );
     machines.expect_clean("an agent was killed during a run");
 }
 

@@ -29,8 +29,8 @@ fn check(directory: &Path, code: i32, options: &[&str], steps: &[&str]) {
 const ALL_STEPS: [&str; 5] = [
     "ok       write and read",
     "ok       compare and set",
-    "ok       lose the reply to a write: the client said `info`, as it must",
-    "ok       refuse connections: the client said `fail`",
+    "ok       lose the reply to a write: the client correctly returned `info`",
+    "ok       refuse connections: the client returned `fail`",
     "ok       kill and restart a node",
 ];
 
@@ -134,7 +134,7 @@ fn a_mistake_in_a_client_is_reported_with_its_step_and_its_error() {
             "\"info\" if sent and op[\"f\"] != \"read\" else \"fail\"",
             "\"fail\"",
             "30s",
-            &["FAILED   lose the reply to a write: the write happened, but the client said `fail`"][..],
+            &["FAILED   lose the reply to a write: the write happened, but the client returned `fail`"][..],
         ),
         (
             "server = None\nfor",

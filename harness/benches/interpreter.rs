@@ -1,5 +1,5 @@
-//! How many operations per second the interpreter carries out against a client that does nothing, with recording to a file;
-//! with clients that are programs; and the same operations in a bare loop (client and recorder, no interpreter) for comparison.
+//! Measures the interpreter's throughput while it records to a file, with no-op clients and with client programs. A
+//! bare loop without the interpreter is the baseline.
 //!
 //! `cargo bench -p labrys-harness --bench interpreter [-- THREADS…]`
 
@@ -32,12 +32,12 @@ fn register(threads: usize) -> BoxGenerator {
 
 fn recorder(directory: &Path, clock: MonotonicClock) -> Recorder {
     let path = directory.join("history.jsonl");
-    // Not there in the first round.
+    // The file does not exist in the first round.
     let _ = std::fs::remove_file(&path);
     Recorder::create(path, clock).expect("the directory can be written")
 }
 
-/// Programs that answer at once: what clients in other languages cost at least.
+/// Client programs that respond immediately: the minimum cost of clients in other languages.
 fn programs(directory: &Path) -> Programs {
     let answer = "BEGIN { while ((getline line) > 0) { print \"{\\\"type\\\":\\\"ok\\\"}\"; fflush() } }";
     let command = ["awk", answer].map(str::to_owned).to_vec();
@@ -69,7 +69,7 @@ fn interpreted(
         assert_eq!(interpreter.counters().now()[0], operations);
         interpreter.close().await;
     };
-    // On a thread of the runtime: `block_on` itself would be a third thread, which every completion has to wake.
+    // Spawn the task: `block_on` would add a third thread, which every completion has to wake.
     runtime.block_on(async { tokio::spawn(run).await.expect("it does not panic") });
     recorder.finish().expect("the disk has room");
     operations as f64 / begun.elapsed().as_secs_f64()

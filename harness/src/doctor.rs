@@ -1,7 +1,7 @@
-//! `labrys doctor`: whether this machine can run tests, and how to fix what is missing.
+//! `labrys doctor`: checks whether this machine can run tests, and says how to fix what is missing.
 //!
-//! Every probe does what a run does: it adds a rule, creates a namespace or mounts a disk, and undoes that. The probes run in the namespaces of
-//! a test, so nothing of them remains. They are data; the command line prints them.
+//! Each probe does what a run does, such as adding an iptables rule or mounting a disk, and then undoes it. The probes
+//! run inside test namespaces, so they leave nothing behind.
 
 use std::fs::OpenOptions;
 use std::net::{AddrParseError, IpAddr, Ipv4Addr};
@@ -23,7 +23,8 @@ use crate::config::{NETNS, SIMULATOR};
 use crate::memory::mount_point;
 use crate::system::{System, find_programs};
 
-/// Runs all probes. `isolation` is the test's namespaces, or why they could not be created; `out` is the directory of the runs.
+/// Runs all probes. `isolation` is the test's namespaces, or the error from creating them. `out` is the directory for
+/// runs.
 pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, system: &System) -> Diagnosis {
     let mut probes = vec![probe("namespaces", "nodes on this machine", true, namespaces(isolation))];
     for (name, purpose, needed, test) in REQUIREMENTS {
@@ -43,7 +44,7 @@ pub fn examine(isolation: Result<&TestNamespaces, &anyhow::Error>, out: &Path, s
     Diagnosis { probes }
 }
 
-/// Tested in the test's namespaces: name, what needs it, whether every run does, and the test.
+/// A probe that runs inside the namespaces: name, purpose, whether every run needs it, and the test.
 type Requirement = (&'static str, &'static str, bool, fn() -> ProbeResult);
 
 const REQUIREMENTS: &[Requirement] = &[
@@ -88,7 +89,7 @@ fn network_namespaces() -> ProbeResult {
     let linked =
         attempt("ip", &["link", "add", name, "type", "veth", "peer", "name", "eth0", "netns", name], INSTALL);
     let bridged = attempt("ip", &["link", "add", "labrys-bridge", "type", "bridge"], INSTALL);
-    // The test's namespaces end with the doctor, but a second probe needs the same names.
+    // Clean up, so that a second examination can use the same names.
     let removed = attempt("ip", &["netns", "delete", name], INSTALL)
         .and_then(|_| attempt("ip", &["link", "delete", "labrys-bridge"], INSTALL));
     linked.and(bridged).and(removed)?;
@@ -97,15 +98,15 @@ fn network_namespaces() -> ProbeResult {
 
 const INSTALL_IPTABLES: &str = "sudo apt-get install iptables";
 
-/// How to get iptables with a module of the kernel.
+/// Returns the commands that install iptables and load a kernel module.
 fn load(module: &str) -> String {
     format!("{INSTALL_IPTABLES}; sudo modprobe {module}")
 }
 
-/// The test's namespaces have a `/run` of their own.
-const PLACE: &str = "/run/labrys-doctor";
+/// Scratch directory, in the namespaces' private `/run`.
+const SCRATCH: &str = "/run/labrys-doctor";
 
-fn here(directory: &Path) -> Result<LocalHost, String> {
+fn local_host(directory: &Path) -> Result<LocalHost, String> {
     let namespace = Path::new("/proc/self/ns/net");
     LocalHost::new("this machine", IpAddr::V4(Ipv4Addr::LOCALHOST), namespace, directory)
         .map_err(|error| error.to_string())
@@ -115,7 +116,9 @@ fn here(directory: &Path) -> Result<LocalHost, String> {
 fn partition(content_only: bool, fix: &str) -> ProbeResult {
     let failed = |detail: String| missing(detail, fix);
     let sender = UNUSED_ADDRESS.parse().map_err(|error: AddrParseError| failed(error.to_string()))?;
-    here(Path::new(PLACE)).and_then(|host| try_partition(&host, sender, content_only)).map_err(failed)?;
+    local_host(Path::new(SCRATCH))
+        .and_then(|host| try_partition(&host, sender, content_only))
+        .map_err(failed)?;
     let version = attempt("iptables", &["--version"], fix)?;
     Ok(version.trim().to_owned())
 }
@@ -134,8 +137,8 @@ fn ext4() -> ProbeResult {
 
 /// Mounts a disk as the runner does, writes a file to it, and unmounts it.
 fn disk(kind: DiskKind) -> Result<(), String> {
-    let directory = Path::new(PLACE).join(kind.to_string());
-    let host: Arc<dyn Host> = Arc::new(here(&directory)?);
+    let directory = Path::new(SCRATCH).join(kind.to_string());
+    let host: Arc<dyn Host> = Arc::new(local_host(&directory)?);
     let node = vec![(host, directory.clone())];
     let mut disks = Disks::start(node, &disks::disk_program(), kind).map_err(|error| error.to_string())?;
     let written = std::fs::write(disks::mount_point(&directory).join("probe"), "x");
@@ -144,7 +147,7 @@ fn disk(kind: DiskKind) -> Result<(), String> {
     stopped.first().map_or(Ok(()), |error| Err(error.to_string()))
 }
 
-/// Starts a program with its clock in another year.
+/// Checks that libfaketime moves a program's clock to another year.
 fn libfaketime() -> ProbeResult {
     const INSTALL: &str = "sudo apt-get install faketime";
     let library = find_libfaketime().map_err(|places| {
@@ -174,7 +177,7 @@ fn rule(module: &str, rest: &[&str]) -> ProbeResult {
     Ok(version.trim().to_owned())
 }
 
-/// Adds a rule as the nemesis does, and checks that the kernel lists queues: the nemesis finds its own in that list.
+/// Tests an NFQUEUE rule, and checks that the kernel lists its queues, as the nemesis requires.
 fn queue() -> ProbeResult {
     const QUEUES: &str = "/proc/self/net/netfilter/nfnetlink_queue";
     let version =
@@ -249,13 +252,13 @@ fn attempt(program: &str, args: &[&str], fix: &str) -> ProbeResult {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let printed = String::from_utf8_lossy(&output.stderr);
-    // The first line has the problem. The others say how to get help.
-    let first = printed.lines().find(|line| !line.trim().is_empty()).unwrap_or("it gave no reason");
+    // The first line states the problem; the rest is usage help.
+    let first = printed.lines().find(|line| !line.trim().is_empty()).unwrap_or("no error message");
     Err(failed(first.trim().to_owned()))
 }
 
-/// The families of faults for which a testbed lacks a device or a module of the kernel. Of other machines nothing is known, so they count as
-/// machines without them.
+/// Returns the fault families for which a testbed lacks a device or kernel module. Remote machines are not probed, so
+/// they are assumed to lack all of them.
 pub fn missing_families(testbed: &str) -> Vec<Family> {
     let mut missing = Vec::new();
     if testbed == SIMULATOR {
@@ -265,18 +268,20 @@ pub fn missing_families(testbed: &str) -> Vec<Family> {
     if !is_here || OpenOptions::new().read(true).write(true).open("/dev/fuse").is_err() {
         missing.extend([Family::Disk, Family::PowerCut]);
     }
-    if !is_here || !*TAKES_PACKET_RULES {
+    if !is_here || !*SUPPORTS_PACKET_RULES {
         missing.push(Family::Network);
     }
     missing
 }
 
-/// Whether the kernel takes the rules of network faults, and of partitions that drop only packets with data. They are tried in a namespace that ends at
-/// once, which takes some milliseconds. No file says it: a container has no list of modules, and those that are built in may be missing in `/sys/module`.
-static TAKES_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
+/// Whether the kernel accepts the iptables rules of network faults and data-only partitions.
+///
+/// They are tried in a throwaway namespace, which takes a few milliseconds. No file has the answer: a container has no
+/// module list, and built-in modules may be absent from `/sys/module`.
+static SUPPORTS_PACKET_RULES: LazyLock<bool> = LazyLock::new(|| {
     let rule =
         "iptables -w -t mangle -A OUTPUT -m length --length 1 -m statistic --mode random --probability 0.5";
-    // A `/run` of its own, as runs have: the lock of iptables-legacy in that of the machine is only for root.
+    // Mount a private `/run`, as runs do: only root can take the host's iptables-legacy lock.
     let script =
         format!("mount -t tmpfs tmpfs /run; {rule} -j NFQUEUE && {rule} -j TEE --gateway {UNUSED_ADDRESS}");
     let succeeds = |namespaces| {
@@ -301,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn without_namespaces_no_test_can_run_and_nothing_that_needs_them_is_tested() {
+    fn without_namespaces_dependent_probes_are_not_tested() {
         let (why, fix) = ("forbidden".to_owned(), "allow it".to_owned());
         let error = anyhow::Error::new(NoNamespaces { errno: Errno::EPERM, why, fix });
         let text = "summary = 'x'\nport = 1\nclient = ['x']\nstart = ['x']";
@@ -344,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn the_simulator_has_all_and_of_other_machines_nothing_is_known() {
+    fn the_simulator_lacks_nothing_and_remote_machines_are_assumed_to() {
         assert_eq!(missing_families(SIMULATOR), []);
         assert_eq!(missing_families("ssh"), [Family::Disk, Family::PowerCut, Family::Network]);
     }

@@ -1,10 +1,9 @@
-//! [`FailFast`]: a recorder that checks what it records, and stops the run at the first violation.
+//! [`FailFast`]: an event sink that checks the history as it grows, and stops the run at the first violation.
 //!
-//! The checking is the checker's [`online`](labrys_checker::online) search, in a thread of its own: whoever records waits for
-//! the recording only. That thread may lag behind, by a million events at most; then, or when the search's budget runs
-//! out, it gives up, and the run goes on to its end as if nobody had looked.
+//! The [`online`](labrys_checker::online) search runs on its own thread, so it never delays recording. It gives up if
+//! it lags by a million events or exhausts its budget, and the run then continues unchecked.
 //!
-//! What it is not: a verdict. The history so far is checked as a whole afterwards, with evidence, by all checkers.
+//! This does not produce the verdict: all checkers still run on the recorded history afterwards.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -20,33 +19,33 @@ use labrys_testbed::process::lock;
 
 use crate::interpreter::{EventSink, Stop};
 
-/// The check is given up when so many events wait for it: it would stop the run too late to be of use, and they take memory.
-const MOST_BEHIND: usize = 1_000_000;
+/// With a longer backlog, the check would use too much memory and stop the run too late to be useful.
+const MAX_BACKLOG: usize = 1_000_000;
 
-/// What the check came to.
+/// The outcome of the online check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// It saw no violation among what was complete.
+pub enum OnlineOutcome {
+    /// No violation was found.
     Fine,
-    /// It saw one, and stopped the run.
+    /// A violation was found, and the run was stopped.
     Violated(Violation),
-    /// It gave up, for this reason, and the run went on without it.
+    /// The check gave up for this reason, and the run continued.
     GaveUp(String),
 }
 
 pub struct FailFast {
     sink: Arc<dyn EventSink>,
-    /// Under one lock with the recording, so that events arrive in the order of their indices. `None`: nobody listens (any more).
+    /// Locked while recording, so that events are queued in index order. `None` once the check has ended.
     queue: Mutex<Option<Sender<Event>>>,
     shared: Arc<Shared>,
-    thread: Mutex<Option<JoinHandle<Ending>>>,
+    thread: Mutex<Option<JoinHandle<OnlineOutcome>>>,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// Events that wait; one more than [`MOST_BEHIND`] when they became too many.
-    behind: AtomicUsize,
-    is_over: AtomicBool,
+    /// The number of queued events. Exceeds [`MAX_BACKLOG`] after an overflow.
+    backlog: AtomicUsize,
+    is_cancelled: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,12 +55,12 @@ pub struct Means {
 }
 
 impl FailFast {
-    /// Whether histories of this model can be checked while they grow. Transactions and accounts are checked as a whole.
+    /// Returns whether this model can be checked online. Transactions and bank accounts need the whole history.
     pub fn can_follow(model: &str) -> bool {
         models::find(model, None).is_ok()
     }
 
-    /// Records with `sink`, and gives `stop` when what is recorded violates `model`.
+    /// Forwards events to `sink`, and requests `stop` when they violate `model`.
     pub fn start(
         sink: Arc<dyn EventSink>,
         model: &str,
@@ -71,21 +70,20 @@ impl FailFast {
         let model = models::find(model, None)?;
         let (sender, events) = channel();
         let shared = Arc::new(Shared::default());
-        let its_share = Arc::clone(&shared);
-        let thread = std::thread::spawn(move || follow(model, &events, &its_share, means, &stop));
+        let thread_shared = Arc::clone(&shared);
+        let thread = std::thread::spawn(move || check_events(model, &events, &thread_shared, means, &stop));
         let queue = Mutex::new(Some(sender));
         Ok(Arc::new(FailFast { sink, queue, shared, thread: Mutex::new(Some(thread)) }))
     }
 
-    /// Ends the checking at once, when the clients are done: what waits is left to the check of the whole history. What it came
-    /// to; a second time: fine.
-    pub fn finish(&self) -> Ending {
-        self.shared.is_over.store(true, Ordering::Relaxed);
+    /// Cancels the check and returns its outcome. Queued events are left to the final check. Later calls return `Fine`.
+    pub fn finish(&self) -> OnlineOutcome {
+        self.shared.is_cancelled.store(true, Ordering::Relaxed);
         *lock(&self.queue) = None;
         let thread = lock(&self.thread).take();
         match thread.map(JoinHandle::join) {
-            None => Ending::Fine,
-            Some(Ok(ending)) => ending,
+            None => OnlineOutcome::Fine,
+            Some(Ok(outcome)) => outcome,
             Some(Err(panic)) => std::panic::resume_unwind(panic),
         }
     }
@@ -96,9 +94,9 @@ impl EventSink for FailFast {
         let mut queue = lock(&self.queue);
         let event = self.sink.record(draft)?;
         if let Some(sender) = &*queue {
-            let is_taken = self.shared.behind.fetch_add(1, Ordering::Relaxed) < MOST_BEHIND
+            let is_queued = self.shared.backlog.fetch_add(1, Ordering::Relaxed) < MAX_BACKLOG
                 && sender.send(event.clone()).is_ok();
-            if !is_taken {
+            if !is_queued {
                 *queue = None;
             }
         }
@@ -106,42 +104,42 @@ impl EventSink for FailFast {
     }
 }
 
-/// The checking thread: until a violation, the end of the events, or the end of its means.
-fn follow(
+/// Checks events until it finds a violation, the queue closes, or the budget is exhausted.
+fn check_events(
     model: Linearizable,
     events: &Receiver<Event>,
     shared: &Shared,
     means: Means,
     stop: &Stop,
-) -> Ending {
+) -> OnlineOutcome {
     let started = Instant::now();
     let nanoseconds = || u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX);
     let step_began_ns = AtomicU64::new(0);
     let clock = || Duration::from_nanos(nanoseconds() - step_began_ns.load(Ordering::Relaxed));
-    let budget = Budget { cancelled: Some(&shared.is_over), ..Budget::unlimited() };
+    let budget = Budget { cancelled: Some(&shared.is_cancelled), ..Budget::unlimited() };
     let budget = budget.with_memory_limit_bytes(means.memory_limit_bytes);
     let mut online = model.online(budget.with_time_limit(&clock, means.time_limit));
     for event in events {
-        if shared.is_over.load(Ordering::Relaxed) {
+        if shared.is_cancelled.load(Ordering::Relaxed) {
             break;
         }
-        if shared.behind.fetch_sub(1, Ordering::Relaxed) > MOST_BEHIND {
-            return Ending::GaveUp(format!("it fell behind by {MOST_BEHIND} events"));
+        if shared.backlog.fetch_sub(1, Ordering::Relaxed) > MAX_BACKLOG {
+            return OnlineOutcome::GaveUp(format!("it fell behind by {MAX_BACKLOG} events"));
         }
         step_began_ns.store(nanoseconds(), Ordering::Relaxed);
         match online.event(&event) {
             Ok(Status::Fine) => {}
             Ok(Status::Violated(violation)) => {
                 stop.give();
-                return Ending::Violated(violation.clone());
+                return OnlineOutcome::Violated(violation.clone());
             }
-            Ok(Status::Unknown(_)) if shared.is_over.load(Ordering::Relaxed) => break,
-            Ok(Status::Unknown(reason)) => return Ending::GaveUp(reason.clone()),
-            // The check of the whole history will say the same, as an error.
-            Err(error) => return Ending::GaveUp(error.to_string()),
+            Ok(Status::Unknown(_)) if shared.is_cancelled.load(Ordering::Relaxed) => break,
+            Ok(Status::Unknown(reason)) => return OnlineOutcome::GaveUp(reason.clone()),
+            // The final check reports the same error.
+            Err(error) => return OnlineOutcome::GaveUp(error.to_string()),
         }
     }
-    Ending::Fine
+    OnlineOutcome::Fine
 }
 
 #[cfg(test)]
@@ -171,13 +169,13 @@ mod tests {
         let sink = checking(MEANS, &stop);
         operate(&sink, "write", Value::Int(1), Value::Int(1));
         operate(&sink, "read", Value::Nil, Value::Int(2));
-        // Time moves on; nothing is checked before it does.
+        // An event is checked only after a later one arrives.
         operate(&sink, "read", Value::Nil, Value::Int(1));
         stop.given().await;
         let expected = Violation { key: Some(Value::Int(1)), prefix_end: 3, operation: 2 };
-        assert_eq!(sink.finish(), Ending::Violated(expected));
+        assert_eq!(sink.finish(), OnlineOutcome::Violated(expected));
         operate(&sink, "read", Value::Nil, Value::Int(1));
-        assert_eq!(sink.finish(), Ending::Fine, "nobody looks any more");
+        assert_eq!(sink.finish(), OnlineOutcome::Fine, "the check has ended");
     }
 
     #[tokio::test]
@@ -188,12 +186,12 @@ mod tests {
             operate(&sink, "write", Value::Int(value), Value::Int(value));
             operate(&sink, "read", Value::Nil, Value::Int(value));
         }
-        assert_eq!(sink.finish(), Ending::Fine);
+        assert_eq!(sink.finish(), OnlineOutcome::Fine);
         assert!(!stop.is_given());
     }
 
     #[tokio::test]
-    async fn a_budget_that_runs_out_ends_the_check_and_not_the_run() {
+    async fn an_exhausted_budget_ends_the_check_but_not_the_run() {
         let stop = Stop::new();
         let sink = checking(Means { memory_limit_bytes: 0, ..MEANS }, &stop);
         let has_ended = || sink.thread.lock().unwrap().as_ref().is_none_or(JoinHandle::is_finished);
@@ -202,7 +200,7 @@ mod tests {
             tokio::task::yield_now().await;
         }
         match sink.finish() {
-            Ending::GaveUp(reason) => assert!(reason.contains("memory limit"), "{reason}"),
+            OnlineOutcome::GaveUp(reason) => assert!(reason.contains("memory limit"), "{reason}"),
             other => panic!("{other:?}"),
         }
         assert!(!stop.is_given());

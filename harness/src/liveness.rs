@@ -1,6 +1,7 @@
-//! The liveness check of `--inbound-cut` on real nodes: one node sends but receives nothing, and the others must have a leader.
+//! The `--inbound-cut` liveness check on real nodes: one node can send but not receive, and the others must have a
+//! leader.
 //!
-//! It rests on what the nodes say of their role and their term. Whether that leader commits anything is not checked.
+//! It relies on the roles and terms that the nodes report, and does not check that the leader can commit.
 
 use std::time::{Duration, Instant};
 
@@ -13,12 +14,13 @@ use crate::faults::FaultDriver;
 use crate::interpreter::Stop;
 use crate::system::{Cluster, ClusterSignals};
 
-const BETWEEN_CHECKS: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Cuts a node of a recovered cluster off, and leaves it so: the value of the event `liveness`. `None` if the run is stopped before.
+/// Cuts off one node of a recovered cluster, and leaves the fault in place. Returns the value of the `liveness` event,
+/// or `None` if the run is stopped first.
 ///
 /// # Errors
-/// The nodes do not say who leads, or the nemesis failed.
+/// Fails if the nodes report no leader, or if the nemesis fails.
 pub(crate) async fn liveness(
     cluster: &Cluster,
     faults: Option<&FaultDriver>,
@@ -26,7 +28,7 @@ pub(crate) async fn liveness(
     stop: &Stop,
 ) -> Result<Option<Value>> {
     let (cut, is_of_leader) = (config.inbound_cut, config.inbound_cut == InboundCut::Leader);
-    // What is known of the nodes is older than their recovery, on a busy machine by seconds.
+    // The cached node status may predate the recovery, by seconds on a busy machine.
     let node = wait(cluster, config.recovery_timeout, |signals| {
         let leader = newest_leader(signals)?;
         config.node_names().into_iter().find(|node| (*node == leader) == is_of_leader)
@@ -36,11 +38,11 @@ pub(crate) async fn liveness(
         () = stop.given() => return Ok(None),
     };
     let node =
-        node.context("--inbound-cut: no node says that it leads, and in which term. Remove the option")?;
-    // With a plain cut, TCP would soon stop the node from sending, too.
+        node.context("--inbound-cut: no node reports being the leader of a term. Remove the option")?;
+    // Drop only data packets: without ACKs, TCP would soon stop the node from sending too.
     let target = Target::Named(vec![node.clone()]);
     let fault = Fault::partition(PartitionShape::InboundData(target.clone()));
-    let faults = faults.context("--inbound-cut: this testbed has no faults. Remove the option")?;
+    let faults = faults.context("--inbound-cut: this testbed cannot inject faults. Remove the option")?;
     tokio::task::block_in_place(|| faults.apply_unscheduled(&fault))?;
     if cut == InboundCut::Removed
         && !tokio::task::block_in_place(|| remove(faults, target, config.recovery_timeout, stop))?
@@ -82,7 +84,8 @@ fn outcome(has_passed: bool, what: String) -> Value {
     Value::fields([("passed", Value::Bool(has_passed)), ("what", Value::from(what))])
 }
 
-/// Whether the cluster removes a node in time. During another fault, the nemesis waits only briefly for a change, so it is asked again.
+/// Returns whether the cluster removes the node in time. Retries, because the nemesis waits only briefly for a
+/// membership change during another fault.
 fn remove(faults: &FaultDriver, target: Target, within: Duration, stop: &Stop) -> Result<bool> {
     let (removal, begin) = (Fault::Membership { target, change: MembershipChange::Remove }, Instant::now());
     while begin.elapsed() < within && !stop.is_given() {
@@ -99,7 +102,7 @@ fn newest_leader(signals: ClusterSignals) -> Option<String> {
     (term > 0 && term >= signals.newest_term_led).then_some(leader)
 }
 
-/// The first result of `find`; `None` if there is none in time.
+/// Polls `find` until it returns a value or the timeout expires.
 async fn wait<T>(
     cluster: &Cluster,
     within: Duration,
@@ -111,6 +114,6 @@ async fn wait<T>(
         if found.is_some() || begin.elapsed() >= within {
             return found;
         }
-        tokio::time::sleep(BETWEEN_CHECKS).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

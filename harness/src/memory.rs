@@ -1,17 +1,17 @@
-//! How much memory this process may use: the machine's, or less where a control group says so (a container, a CI job, a systemd
-//! unit). Whoever goes by the machine's alone is killed by the kernel before his own budget runs out.
+//! The memory available to this process: the machine's, or less under a cgroup limit (a container, a CI job, a systemd
+//! unit). A budget that ignored cgroups would let the OOM killer strike first.
 
 use std::path::{Path, PathBuf};
 
-/// Half of the memory that this process may use: the machine's (`MemTotal`) or the smallest limit of its control groups,
-/// whichever is less. 1 GiB where the system says neither.
+/// Returns half of the available memory: the smaller of `MemTotal` and all cgroup limits. Returns 1 GiB if neither is
+/// known.
 pub fn half_of_the_memory_bytes() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     let bytes = available_bytes(&read).map_or(2 << 30, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     bytes / 2
 }
 
-/// What `read` says of files of the kernel, as few as need be; `None` if it knows no limit at all.
+/// Returns the smallest known limit, reading kernel files through `read`.
 fn available_bytes(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     let limits = limit_files(read).into_iter().filter_map(|file| read(&file)?.trim().parse().ok());
     limits.chain(total_bytes(read)).min()
@@ -23,17 +23,16 @@ fn total_bytes(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     Some(total.trim().trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
 }
 
-/// The files with the memory limits of this process's control groups: of its own group and of every one above it, for each
-/// limits those below. Both versions may be mounted. Where there is none, version 2 says `max` (no number) and version 1 a
-/// number beyond any memory.
+/// Returns the memory limit files of this process's cgroups and all their ancestors, for both cgroup versions. Without
+/// a limit, v2 contains `max` and v1 a huge number.
 ///
-/// In a container the group may be named as the host sees it, while only the part from the container's group down is mounted:
-/// the upper directories of that name do not exist then, and the root of the mount is the container's group.
+/// In a container, the cgroup path may be the host's while only the container's subtree is mounted. Those directories
+/// then do not exist, and the root of the mount holds the container's limit.
 fn limit_files(read: &dyn Fn(&Path) -> Option<String>) -> Vec<PathBuf> {
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
     let mut files = Vec::new();
-    // hierarchy:controllers:path; version 2 has hierarchy 0 and names no controllers.
+    // The format is hierarchy:controllers:path. cgroup v2 has hierarchy 0 and no controllers.
     for line in groups.lines() {
         let mut parts = line.splitn(3, ':');
         let (Some(_), Some(controllers), Some(path)) = (parts.next(), parts.next(), parts.next()) else {
@@ -52,7 +51,8 @@ fn limit_files(read: &dyn Fn(&Path) -> Option<String>) -> Vec<PathBuf> {
     files
 }
 
-/// The mount point in a line of `/proc/self/mountinfo` (proc(5)), if a hierarchy of that kind with memory limits is there.
+/// Returns the mount point from a line of `/proc/self/mountinfo` (proc(5)), if it is a `kind` hierarchy that can limit
+/// memory.
 pub(crate) fn mount_point<'a>(line: &'a str, kind: &str) -> Option<&'a Path> {
     let (place, system) = line.split_once(" - ")?;
     let mut system = system.split_ascii_whitespace();
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_limit_on_the_path_of_version_2_counts() {
+    fn the_smallest_v2_limit_on_the_path_applies() {
         let groups = ("/proc/self/cgroup", "0::/user.slice/job\n");
         let mounts = ("/proc/self/mountinfo", VERSION_2);
         let own = ("/sys/fs/cgroup/user.slice/job/memory.max", "max\n");
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_version_1_counts_and_one_beyond_the_machine_does_not() {
+    fn a_v1_limit_applies_unless_it_exceeds_the_machine() {
         let groups = ("/proc/self/cgroup", "4:cpu:/a\n7:hugetlb,memory:/docker/abc\n0::/\n");
         let mounts = ("/proc/self/mountinfo", VERSION_1);
         let file = "/sys/fs/cgroup/memory/docker/abc/memory.limit_in_bytes";
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_whose_group_is_the_root_of_the_mount_is_limited_by_it() {
+    fn a_limit_at_the_root_of_the_mount_applies() {
         let groups = ("/proc/self/cgroup", "0::/kubepods/pod1/c1\n");
         let mounts = ("/proc/self/mountinfo", VERSION_2);
         let root = ("/sys/fs/cgroup/memory.max", "524288\n");

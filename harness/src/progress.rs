@@ -1,9 +1,9 @@
-//! The progress of a running test, as data. The command line prints it.
+//! Progress reports of a running test, which the command line prints.
 
 use std::fmt;
 use std::time::Duration;
 
-/// What the run is doing.
+/// The phase of a run.
 #[allow(missing_docs, reason = "the names say it")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
@@ -33,7 +33,7 @@ impl fmt::Display for Phase {
     }
 }
 
-/// The state of a run at a moment.
+/// A snapshot of a run's state.
 #[allow(missing_docs, reason = "the names say it")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
@@ -45,9 +45,9 @@ pub struct Progress {
     pub info: u64,
     pub operations_per_s: u64,
     pub leaders: Vec<String>,
-    /// Faults that are applied now, in words.
+    /// Descriptions of the active faults.
     pub faults: Vec<String>,
-    /// What was asked for, and the run will not do. Known when the clients start.
+    /// Requested features that this run will not exercise. Known once the clients start.
     pub warnings: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! [`Rig`]: what a run is made on: the machines, the disks that can fail, and the system under test.
+//! [`Rig`]: the testbed, the disks and the cluster of a run.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use labrys_nemesis::{DiskKind, Family, LIBFAKETIME_FIX, RunTag, find_libfaketime};
 use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
 use labrys_testbed::supervisor::TestNamespaces;
-use labrys_testbed::{Machine, OBSERVER_ADDRESS, Sent, Testbed};
+use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
 
 use crate::config::{ATTACHED, ClockBy, SSH, TestConfig};
 use crate::faults::planned;
@@ -18,7 +18,7 @@ use crate::system::{Cluster, Needs, NodeClock, RunningCluster, System, find_prog
 pub(crate) struct Rig {
     pub testbed: Testbed,
     pub run_tag: RunTag,
-    /// Those that can fail, if that is asked for.
+    /// Fault-injecting disks, if the run needs them.
     disks: Option<Disks>,
     pub cluster: Arc<Cluster>,
 }
@@ -36,27 +36,31 @@ impl Rig {
         let run_tag: RunTag = format!("{:x}", config.seed.0).parse()?;
         let unpacked = system.unpacked(&directory.system());
         let system = &unpacked.with_context(|| directory.system().display().to_string())?;
-        // Also those that only clients or commands need: their absence is told before anything is started.
+        // Also look up the programs of clients and commands, to report a missing one before anything starts.
         let program: PathBuf = match find_programs(system) {
-            // The nodes run already, perhaps on other machines: their program need not be here.
+            // An attached cluster's program need not be installed on this machine.
             Err(_) if config.testbed == ATTACHED => system.description.program().into(),
             found => found?.swap_remove(0),
         };
-        let testbed = build_testbed(config, namespaces, directory, &run_tag, system.sent(&program))?;
+        let testbed = build_testbed(config, namespaces, directory, &run_tag, system.upload(&program))?;
         let set_up = set_up(config, system, &testbed, program, directory.clients_log());
         let (disks, cluster) = set_up.inspect_err(|_| {
-            // On other machines nothing may stay.
-            testbed.leave(&directory.nodes(), false).iter().for_each(|problem| tracing::warn!("{problem}"));
+            // Leave nothing behind on remote machines.
+            testbed
+                .tear_down(&directory.nodes(), false)
+                .iter()
+                .for_each(|problem| tracing::warn!("{problem}"));
         })?;
         Ok(Rig { testbed, run_tag, disks, cluster })
     }
 
-    /// Ends the nodes; what went wrong is only told, for the kernel ends them anyway.
+    /// Stops the nodes and unmounts the disks. Errors are only warnings, because the testbed's removal kills the nodes
+    /// anyway.
     pub async fn tear_down(&mut self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (node, name) in self.cluster.node_names().into_iter().enumerate() {
             warnings.extend(
-                self.cluster.tear_down(node).await.err().map(|error| format!("tear-down of {name}: {error}")),
+                self.cluster.tear_down(node).await.err().map(|error| format!("stopping {name}: {error}")),
             );
         }
         let unmounted = self.disks.as_mut().map(|disks| tokio::task::block_in_place(|| disks.stop()));
@@ -65,17 +69,17 @@ impl Rig {
     }
 }
 
-/// Builds the testbed that `config` names. `sent` is uploaded to remote machines.
+/// Builds the testbed that `config` names. Remote machines receive `upload`.
 fn build_testbed(
     config: &TestConfig,
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
     run_tag: &RunTag,
-    sent: Sent<'_>,
+    upload: Upload<'_>,
 ) -> Result<Testbed> {
     let run = directory.path().file_name().unwrap_or_default().to_string_lossy();
     match config.testbed.as_str() {
-        SSH => Testbed::ssh(&config.hosts, config.nodes, &run, run_tag, sent),
+        SSH => Testbed::ssh(&config.hosts, config.nodes, &run, run_tag, upload),
         ATTACHED => {
             let inventory = config.hosts.first(config.nodes);
             Testbed::attached(&inventory, &directory.nodes(), &run, run_tag, config.has_faults()?)
@@ -87,12 +91,12 @@ fn build_testbed(
 fn running_cluster(config: &TestConfig) -> RunningCluster {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     RunningCluster {
-        ports: config.hosts.machines.iter().take(config.nodes).map(Machine::port_of_clients).collect(),
+        ports: config.hosts.machines.iter().take(config.nodes).map(Machine::client_port).collect(),
         seed: config.seed.fork("running-cluster").fork_index(now.as_nanos() as u64),
     }
 }
 
-/// The disks that the faults of the run need, and the system on the nodes.
+/// Mounts the disks that the run's faults need, and configures the cluster.
 fn set_up(
     config: &TestConfig,
     system: &System,
@@ -104,7 +108,7 @@ fn set_up(
     let has =
         |families: &[Family]| schedule.faults.iter().any(|fault| families.contains(&fault.fault.family()));
     let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
-    // Beside nodes that run already, agents only inject faults.
+    // In an attached cluster, the agents only inject faults.
     let machines = testbed.machines.as_ref().filter(|_| config.testbed != ATTACHED);
     let needs = Needs {
         program: machines.and_then(|machines| machines.program.clone()).unwrap_or(program),
@@ -117,7 +121,7 @@ fn set_up(
         disk_faults,
         observer_address: testbed.netns.as_ref().map(|_| OBSERVER_ADDRESS.into()),
         clients_log,
-        has_sent_files: machines.is_some() && system.description.needs_its_directory(),
+        has_uploaded_files: machines.is_some() && system.description.needs_its_directory(),
         running: (config.testbed == ATTACHED).then(|| running_cluster(config)),
     };
     let start_disks = || {

@@ -10,7 +10,6 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use labrys_checker::verdict::Verdict;
 use labrys_seed::Seed;
-use labrys_testbed::process::write_atomically;
 
 use crate::config::{TestConfig, TestOptions};
 

@@ -103,7 +103,7 @@ async fn run_unmasked(
     let mut rig = tokio::task::block_in_place(|| Rig::build(config, system, namespaces, directory))?;
     let ran = run_on(&mut rig, config, directory, progress, stop).await;
     let was_valid = ran.as_ref().is_ok_and(|outcome| outcome.verdict.validity == Validity::Valid);
-    let problems = tokio::task::block_in_place(|| rig.testbed.leave(&directory.nodes(), was_valid));
+    let problems = tokio::task::block_in_place(|| rig.testbed.tear_down(&directory.nodes(), was_valid));
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
     ran.map(|outcome| {
         let warnings = outcome.warnings.into_iter().chain(problems).collect();
@@ -258,7 +258,7 @@ impl Stage {
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
         let steps = PlannedFaults::new(&schedule, ends_ms, Arc::new(move || cluster.signals()))
             // A user's list of faults may need each of them.
-            .keeping_distances(config.faults.0.is_empty())
+            .preserve_spacing(config.faults.0.is_empty())
             .within(OutageBudget::of(config));
         let unmet = steps.unmet();
         Ok(Stage {
@@ -304,12 +304,12 @@ impl Stage {
     fn end_fail_fast(&mut self, warnings: &mut Vec<String>) -> Result<Option<String>> {
         let ending = self.fail_fast.take().map(|checking| tokio::task::block_in_place(|| checking.finish()));
         let violation = match ending {
-            None | Some(fail_fast::Ending::Fine) => return Ok(None),
-            Some(fail_fast::Ending::GaveUp(reason)) => {
+            None | Some(fail_fast::OnlineOutcome::Fine) => return Ok(None),
+            Some(fail_fast::OnlineOutcome::GaveUp(reason)) => {
                 warnings.push(format!("--fail-fast stopped checking, and the run continued: {reason}"));
                 return Ok(None);
             }
-            Some(fail_fast::Ending::Violated(violation)) => violation,
+            Some(fail_fast::OnlineOutcome::Violated(violation)) => violation,
         };
         let key = violation.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
         let why = format!("stopped at the first violation: event {}{key}", violation.prefix_end);

@@ -1,34 +1,35 @@
-//! [`Disks`]: disks under the nodes' directories that can lose power, fill up, fail and corrupt data, for runs that ask for that.
+//! [`Disks`]: fault-injecting disks that can lose power, fill up, fail and corrupt data.
 //!
-//! Each is a process of its own ([`labrys_nemesis::run_disk`]) with a file system mounted over a directory of its node. What
-//! programs see there is in the directory underneath, and stays when the disk is stopped, or dies with the isolation; of an ext4
-//! it is put there when the disk is stopped, and stays in an image (`disk.json.ext4`) if that never happens.
+//! Each disk is a process ([`labrys_nemesis::run_disk`]) that mounts a file system over a subdirectory of its node. Its
+//! contents live in the directory underneath, so they survive when the disk is stopped or killed. An ext4 disk is the
+//! exception: its contents are copied there when it is stopped, and otherwise remain in an image (`disk.json.ext4`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use labrys_nemesis::{DiskKind, Host, HostError, Patience, start_disk, stop_disk};
 
-/// The command of `labrys` that is a disk.
+/// The `labrys` subcommand that runs a disk.
 pub const DISK_PROCESS: &str = "disk-process";
 
-/// How the process of a disk is started: this very program, by a name that stays its own whatever becomes of its file.
+/// Returns the command that starts a disk process. The `/proc` path stays valid even if the executable is replaced or
+/// deleted.
 pub fn disk_program() -> Vec<String> {
     vec![format!("/proc/{}/exe", std::process::id()), DISK_PROCESS.to_owned()]
 }
 
-/// Its name in a node's directory.
+/// The name of the mount point in a node's directory.
 pub const DISK_DIRECTORY: &str = "disk";
 
 /// The directories of a node that can hold its data: the plain one, and the mount point of the fault-injecting disk.
 pub(crate) const DATA_DIRECTORIES: [&str; 2] = ["data", DISK_DIRECTORY];
 
-/// Over which directory of a node's the disk is mounted.
+/// Returns the disk's mount point for a node's `directory`.
 pub fn mount_point(directory: &Path) -> PathBuf {
     directory.join(DISK_DIRECTORY)
 }
 
-/// Where the disk of a node takes commands from.
+/// Returns the file from which a node's disk reads commands.
 pub fn command_file(directory: &Path) -> PathBuf {
     directory.join("disk.json")
 }
@@ -39,8 +40,8 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// Mounts one of this kind for each node, by its host and directory. `program` is how the process of a disk is started. If one cannot be mounted, those
-    /// that were are unmounted again.
+    /// Mounts a disk for each node, given as host and directory. `program` starts a disk process. If any mount fails,
+    /// the earlier ones are unmounted.
     pub fn start(
         nodes: Vec<(Arc<dyn Host>, PathBuf)>,
         program: &[String],
@@ -58,7 +59,7 @@ impl Disks {
         Ok(disks)
     }
 
-    /// Unmounts them; what went wrong.
+    /// Unmounts all disks, and returns the errors.
     pub fn stop(&mut self) -> Vec<HostError> {
         let stop = |(host, directory): (Arc<dyn Host>, PathBuf)| {
             stop_disk(&*host, &command_file(&directory), &mount_point(&directory), Patience::default()).err()

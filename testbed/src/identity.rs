@@ -1,8 +1,8 @@
-//! Whether a testbed still exists, asked later and from outside, for `labrys heal`.
+//! Lets `labrys heal` find out, later and from outside, whether a testbed still exists.
 //!
-//! A testbed lives exactly as long as the PID 1 of its PID namespace: the kernel ends all else with it, and then takes the
-//! networks away. A PID 1 is told apart from every other process by the boot, the inode of its PID namespace and its start
-//! time; the inode alone would not do, since the kernel uses inode numbers again.
+//! A testbed lives exactly as long as PID 1 of its PID namespace: when that exits, the kernel kills all other processes
+//! and removes the networks. The boot ID, the PID namespace's inode and the start time together identify that process.
+//! The inode alone is not enough, because the kernel reuses inode numbers.
 
 use std::path::Path;
 
@@ -13,25 +13,25 @@ use serde::{Deserialize, Serialize};
 use crate::process;
 use crate::supervisor::namespace_inode;
 
-/// Which testbed.
+/// Identifies a testbed across processes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestbedIdentity {
     /// `/proc/sys/kernel/random/boot_id`.
     pub boot_id: String,
     /// The inode of its PID namespace.
     pub pid_namespace: u64,
-    /// Field 22 of `/proc/1/stat` inside: when its init started.
+    /// The start time of its init process: field 22 of `/proc/1/stat`.
     pub init_start_ticks: u64,
     /// The inodes of its network namespaces: the switch's, then the nodes'.
     pub network_namespaces: Vec<u64>,
 }
 
-/// A process in a testbed, by its number outside.
+/// A process that keeps a testbed alive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
-    /// Its number here.
+    /// Its PID as seen from outside.
     pub pid: i32,
-    /// Its program's name.
+    /// Its command name.
     pub name: String,
 }
 
@@ -40,14 +40,15 @@ pub struct Holder {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "liveness", rename_all = "kebab-case")]
 pub enum Liveness {
-    // The kernel has taken everything away.
+    // The kernel has removed everything.
     Gone,
-    // When its init, PID 1, ends, so does everything. `others` are those that this user may see.
+    // Killing `init` removes everything. `others` lists only the processes that this user may inspect.
     Alive { init: Holder, others: Vec<Holder> },
 }
 
 impl TestbedIdentity {
-    /// That of the testbed around this process, with the given network namespaces of the nodes.
+    /// Returns the identity of the testbed that this process runs in, given the inodes of the nodes' network
+    /// namespaces.
     pub fn of_this_testbed(node_namespaces: &[u64]) -> std::io::Result<TestbedIdentity> {
         let no_init = || std::io::Error::other("/proc/1/stat cannot be read");
         let mut network_namespaces = vec![namespace_inode(Path::new("/proc/self/ns/net"))?];
@@ -60,8 +61,10 @@ impl TestbedIdentity {
         })
     }
 
-    /// Whether it exists, seen from any PID namespace around it. O(number of processes). A process that this user may not look at is not of a testbed of this
-    /// user. If `/proc` cannot be listed, that is an error: nobody may take the testbed for gone then.
+    /// Returns whether the testbed exists, seen from any ancestor PID namespace. O(processes).
+    ///
+    /// Processes that this user may not inspect cannot belong to this user's testbed, and are skipped. Fails if `/proc`
+    /// cannot be listed, so that a live testbed is never reported as gone.
     pub fn liveness(&self) -> std::io::Result<Liveness> {
         if boot_id()? != self.boot_id {
             return Ok(Liveness::Gone);
@@ -82,7 +85,7 @@ impl TestbedIdentity {
                 others.push(holder);
             }
         }
-        // Without the very init that was noted, the inode belongs to somebody else by now.
+        // Without the recorded init process, the inode has been reused by another namespace.
         Ok(init.map_or(Liveness::Gone, |init| Liveness::Alive { init, others }))
     }
 
@@ -91,7 +94,7 @@ impl TestbedIdentity {
         boot_id().is_ok_and(|id| id == self.boot_id)
     }
 
-    /// Ends the testbed by killing its init, if it exists; may be called any number of times. Returns whether it did exist.
+    /// Destroys the testbed by killing its init process. Idempotent. Returns whether the testbed existed.
     pub fn end(&self) -> std::io::Result<bool> {
         let Liveness::Alive { init, .. } = self.liveness()? else { return Ok(false) };
         let init = ProcessIdentity { pid: init.pid, start_ticks: self.init_start_ticks };

@@ -1,7 +1,7 @@
-//! The `ip` tool (iproute2), called here and nowhere else.
+//! Configures the testbed's network with `ip` (iproute2).
 //!
-//! A testbed takes one call for the switch and all links, and one per node for what is inside its namespace, all of the
-//! latter at once; each reads its commands from standard input (`ip -batch -`).
+//! One `ip -batch -` call creates the bridge and all links. Then one call per node configures its namespace, in
+//! parallel.
 
 use std::io::{ErrorKind, Write};
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,13 +11,13 @@ use anyhow::{Context, Result, ensure};
 
 use super::TestbedNode;
 
-/// The name of the device in a node's namespace, and of no other.
+/// The network device in each node's namespace.
 const NODE_DEVICE: &str = "eth0";
 
-/// The name of the bridge in the switch's namespace, where the harness has its address.
+/// The bridge in the harness's namespace. It carries the harness's addresses.
 const BRIDGE: &str = "labrys";
 
-/// All addresses of a testbed are in one network of this size.
+/// All addresses of a testbed are in one subnet.
 const PREFIX_LENGTH: u8 = 24;
 
 const CANNOT_RUN: &str = "cannot run `ip` of the package iproute2 (`sudo apt-get install iproute2`)";
@@ -26,21 +26,25 @@ pub fn set_loopback_up() -> Result<()> {
     finish(start(None, "link set dev lo up\n".to_owned())?)
 }
 
-/// Makes the namespaces, the bridge with the switch's addresses (the first is that from which it sends), and a link from the bridge to each node, whose end is still down.
-/// In this process's network namespace: the caller sees to it that this is not the host's. What an error leaves behind ends with the isolation.
+/// Creates the nodes' namespaces, the bridge, and a veth pair from the bridge to each node. The nodes' ends stay down.
+/// The first of `switch_addresses` is the default source address.
+///
+/// Works in the current network namespace, which the caller must ensure is not the host's. After an error, the kernel
+/// removes partial state along with the namespaces.
 pub fn build_switch(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> Result<()> {
     finish(start(None, switch_script(switch_addresses, nodes))?)
 }
 
-/// Gives each node its address and sets its devices up, in all nodes at once. What an error leaves behind ends with the isolation.
+/// Assigns each node its address and brings its devices up, in parallel.
 pub fn set_nodes_up(nodes: &[TestbedNode]) -> Result<()> {
     let running = nodes.iter().map(|node| start(Some(&node.name), node_script(node.address)));
     running.collect::<Result<Vec<_>>>()?.into_iter().try_for_each(finish)
 }
 
-/// Everything that can be done from the switch: both ends of each link are made at once, the far one in its namespace.
+/// Returns the commands for the harness's namespace. Each veth pair is created with its far end already in the node's
+/// namespace.
 ///
-/// The bridge forwards at once: no spanning tree, and no snooping for multicast that nobody sends.
+/// Spanning tree and multicast snooping are off, so the bridge forwards immediately.
 fn switch_script(switch_addresses: &[Ipv4Addr], nodes: &[TestbedNode]) -> String {
     let mut script = format!("link add {BRIDGE} type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n");
     for address in switch_addresses {
@@ -75,11 +79,12 @@ fn start(namespace: Option<&str>, script: String) -> Result<Running> {
     arguments.extend(["-batch", "-"]);
     let mut command = Command::new("ip");
     command.args(&arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // Init calls this, too, and its path may lack the system directories.
+    // Init calls this too, and its `PATH` may lack the system directories.
     command.env("PATH", crate::process::path_with_system_directories());
     let mut child = command.spawn().context(CANNOT_RUN)?;
     if let Some(mut input) = child.stdin.take() {
-        // A script is far smaller than a pipe; if `ip` ends without reading, its own error says more than EPIPE.
+        // The script fits in the pipe's buffer. If `ip` exits without reading it, its own error is more useful than
+        // EPIPE.
         match input.write_all(script.as_bytes()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => return Err(error).context(CANNOT_RUN),
             _ => {}
@@ -105,7 +110,7 @@ mod tests {
     use crate::netns::nodes_of;
 
     #[test]
-    fn the_switch_is_built_in_one_batch_with_the_far_ends_in_their_namespaces() {
+    fn one_batch_creates_the_bridge_and_all_links() {
         let nodes = nodes_of(2, Path::new("nodes"));
         let script = switch_script(&[Ipv4Addr::new(10, 0, 0, 254), Ipv4Addr::new(10, 0, 0, 253)], &nodes);
         let lines: Vec<&str> = script.lines().collect();

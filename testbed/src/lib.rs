@@ -24,6 +24,7 @@ mod identity;
 mod ip;
 mod local_host;
 mod netns;
+mod node;
 mod running_process;
 mod ssh;
 mod testbed;
@@ -31,10 +32,11 @@ mod testbed;
 pub use fault_link::FaultLink;
 pub use identity::{Holder, Liveness, TestbedIdentity};
 pub use local_host::LocalHost;
-pub use netns::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, TestbedNode, hosts_from};
+pub use netns::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS, hosts_from};
+pub use node::TestbedNode;
 pub use running_process::RunningProcess;
 pub use ssh::{
-    Inventory, Login, Machine, SYSTEM_DIRECTORY, Sent, SshTestbed, SshTestbedConfig, examine_machines,
+    Inventory, Login, Machine, SYSTEM_DIRECTORY, SshTestbed, SshTestbedConfig, Upload, examine_machines,
     heal_machines,
 };
 pub use testbed::Testbed;

@@ -1,8 +1,8 @@
-//! What a host notes of its daemon, so that an end that nobody intended is told from the nemesis's kill.
+//! Records the starts, signals and exits of a node's daemon, so that a crash can be told from a kill by the nemesis.
 //!
-//! Two files in the node's directory. `daemon.json` holds the identity of the daemon started last. `lifecycle.jsonl` gets a
-//! line for each start, for each deadly signal *before* it is sent, and for each end, from whichever process did it: the
-//! harness and the nemesis share the host. Neither is ever rewritten by a reader.
+//! `daemon.json` in the node's directory identifies the most recent daemon. `lifecycle.jsonl` gets a line for each
+//! start, for each fatal signal *before* it is sent, and for each exit. The harness and the nemesis share the host, so
+//! both append to it.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,7 +12,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::process::system_signal;
-use crate::supervisor::ORPHANS_FILE;
+
+/// Where init logs the exits of orphaned processes. No other process sees the exit of a daemon whose nemesis has died.
+pub const ORPHANS_FILE: &str = "/run/labrys-orphans.jsonl";
 
 /// One line of `lifecycle.jsonl`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +25,7 @@ pub(crate) enum LifecycleEvent {
         process: ProcessIdentity,
         unix_ms: u64,
     },
-    /// A signal that ends it is about to be sent.
+    /// A fatal signal is about to be sent.
     Signal {
         #[serde(flatten)]
         process: ProcessIdentity,
@@ -39,26 +41,26 @@ pub(crate) enum LifecycleEvent {
     },
 }
 
-/// How a daemon ended.
+/// The exit of a daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DaemonExit {
-    /// Who it was.
+    /// The process that exited.
     pub process: ProcessIdentity,
-    /// Its exit status, if it ended by itself.
+    /// Its exit code, unless a signal killed it.
     pub exit_code: Option<i32>,
     /// The signal that killed it.
     pub killed_by: Option<i32>,
-    /// Whether somebody sent it a signal to that purpose through the [`Host`] before, and it ended accordingly: by that
-    /// signal, or with 0. A panic on the way down is not expected.
+    /// Whether it was sent a fatal signal through the [`Host`], and then died of that signal or exited with 0. A panic
+    /// during shutdown is not expected.
     pub expected: bool,
-    /// Whether it was asked to end (SIGTERM), whatever its exit code is.
-    pub was_asked: bool,
-    /// When that was noticed, in milliseconds since 1970.
+    /// Whether it was sent SIGTERM, regardless of how it exited.
+    pub got_sigterm: bool,
+    /// When the exit was observed, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
 }
 
 impl DaemonExit {
-    /// `exit code 101`, `signal 6`.
+    /// Formats the status, e.g. `exit code 101` or `signal 6`.
     pub fn status(&self) -> String {
         match (self.exit_code, self.killed_by) {
             (Some(code), _) => format!("exit code {code}"),
@@ -68,24 +70,26 @@ impl DaemonExit {
     }
 }
 
-/// Files of a host in its directory: who the daemon is, and what became of all that it has had.
+/// The identity of a node's most recent daemon, in its directory.
 pub(crate) const DAEMON: &str = "daemon.json";
 /// The log of a node's daemon starts, signals and exits, in its directory.
 pub const LIFECYCLE: &str = "lifecycle.jsonl";
 
-/// The ends of all daemons that `host` has had, in the order in which they were noticed, those of orphans last.
+/// Returns the exits of all of a host's daemons in the order in which they were observed, orphans last.
 pub fn exits(host: &dyn Host, directory: &Path) -> Result<Vec<DaemonExit>, HostError> {
     let events = lines_of::<LifecycleEvent>(host, &directory.join(LIFECYCLE))?;
     Ok(exits_in(&events, &lines_of::<LifecycleEvent>(host, Path::new(ORPHANS_FILE))?))
 }
 
 fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<DaemonExit> {
-    let was_started = |who: ProcessIdentity| {
-        events.iter().any(|event| matches!(event, LifecycleEvent::Start { process, .. } if *process == who))
+    let was_started = |target: ProcessIdentity| {
+        events
+            .iter()
+            .any(|event| matches!(event, LifecycleEvent::Start { process, .. } if *process == target))
     };
-    let signals_to = |who: ProcessIdentity| {
+    let signals_to = |target: ProcessIdentity| {
         events.iter().filter_map(move |event| match event {
-            LifecycleEvent::Signal { process, signal, .. } if *process == who => Some(*signal),
+            LifecycleEvent::Signal { process, signal, .. } if *process == target => Some(*signal),
             _ => None,
         })
     };
@@ -95,7 +99,7 @@ fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<Daemon
         if !was_started(process) || exits.iter().any(|known| known.process == process) {
             continue;
         }
-        // Nobody saw how it ended if whoever had started it died before it: then it has done as it was told.
+        // The status is unknown if the parent died first. Assume that the signal worked.
         let is_unseen = exit_code.is_none() && killed_by.is_none();
         let has_ended = |signal: Signal| {
             exit_code == Some(0) || killed_by == Some(system_signal(signal).as_raw()) || is_unseen
@@ -105,20 +109,20 @@ fn exits_in(events: &[LifecycleEvent], orphans: &[LifecycleEvent]) -> Vec<Daemon
             exit_code,
             killed_by,
             expected: signals_to(process).any(has_ended),
-            was_asked: signals_to(process).any(|signal| signal == Signal::Terminate),
+            got_sigterm: signals_to(process).any(|signal| signal == Signal::Terminate),
             unix_ms,
         });
     }
     exits
 }
 
-/// For people who compare the notes with a log, and for ends soon after a fault.
+/// Returns the wall-clock time, for correlating events with logs and faults.
 pub(crate) fn unix_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The content of a file; empty if there is none.
+/// Reads a file. A missing file reads as empty.
 pub fn read_if_present(host: &dyn Host, path: &Path) -> Result<Vec<u8>, HostError> {
     match host.read_file(path) {
         Err(HostError::File { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
@@ -128,12 +132,12 @@ pub fn read_if_present(host: &dyn Host, path: &Path) -> Result<Vec<u8>, HostErro
     }
 }
 
-/// The lines of a file, if it is there.
+/// Parses a JSON Lines file. A missing file has no lines.
 pub fn lines_of<T: DeserializeOwned>(host: &dyn Host, path: &Path) -> Result<Vec<T>, HostError> {
     Ok(lines(&read_if_present(host, path)?))
 }
 
-/// The lines that can be understood: the last one may be on its way, and a later version may write others.
+/// Skips lines that do not parse: the last one may still be being written.
 fn lines<T: DeserializeOwned>(content: &[u8]) -> Vec<T> {
     content.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()
 }
@@ -164,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_during_the_shutdown_of_a_daemon_is_not_an_expected_exit() {
+    fn a_panic_during_shutdown_is_unexpected() {
         let signalled = || LifecycleEvent::Signal { process: FIRST, signal: Signal::Terminate, unix_ms: 0 };
         let expected = |exit_code, killed_by| {
             exits_in(&[start(FIRST), signalled(), exit(FIRST, exit_code, killed_by)], &[])[0].expected
@@ -174,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exit_that_was_not_observed_is_expected_if_the_process_was_told_to_end() {
+    fn an_unobserved_exit_is_expected_after_a_signal() {
         let signalled = LifecycleEvent::Signal { process: FIRST, signal: Signal::Kill, unix_ms: 0 };
         let exits = exits_in(&[start(FIRST), signalled, exit(FIRST, None, None)], &[]);
         assert!(exits[0].expected);
@@ -182,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_of_an_orphan_counts_if_it_was_our_daemon_and_no_other_exit_is_recorded() {
+    fn orphan_exits_count_only_for_known_daemons_and_only_once() {
         let orphan = |start_ticks| exit(ProcessIdentity { pid: 10, start_ticks }, None, Some(6));
         let exits = exits_in(
             &[start(FIRST), exit(FIRST, Some(0), None), start(SECOND)],

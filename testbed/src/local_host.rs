@@ -106,7 +106,7 @@ impl LocalHost {
     }
 
     /// Whether others have started the daemon, so that it stays when all that is Labrys's ends.
-    pub fn has_process_of_others(&self) -> bool {
+    pub fn has_external_process(&self) -> bool {
         self.process.is_some()
     }
 

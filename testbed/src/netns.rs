@@ -7,8 +7,9 @@
 //!      …
 //! ```
 //!
-//! Built only inside the isolation: [`NetnsTestbed::build`] asks for an [`TestNamespaces`] and compares the network namespace
-//! with the host's once more. There is no tearing down: the kernel does that when the isolation ends.
+//! The testbed can only be built inside the supervisor's namespaces: [`NetnsTestbed::build`] requires
+//! [`TestNamespaces`], and also checks that the network namespace is not the host's. There is no teardown: the kernel
+//! removes everything with the namespaces.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
@@ -20,37 +21,26 @@ use anyhow::{Context, Result, ensure};
 use labrys_nemesis::{CLIENTS, Host, HostError};
 use serde::{Deserialize, Serialize};
 
-use super::{LocalHost, TestbedIdentity, ip};
+use super::{LocalHost, TestbedIdentity, TestbedNode, ip};
 use crate::process::eventually;
 use crate::supervisor::{TestNamespaces, namespace_inode};
 
-/// How many nodes fit: their numbers are the last byte of their addresses, and .253 and .254 are the harness's.
+/// A node's number is the last byte of its address, and the harness uses .253 and .254.
 pub const MAXIMUM_NODES: usize = 250;
 
-/// Where the harness is, and with it the clients: what it sends comes from there, unless it says otherwise.
+/// The source address of clients, and the harness's default.
 const HARNESS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
 
-/// From where the harness observes the nodes, whatever becomes of clients' links.
+/// The source address for observing nodes. Faults on client links do not affect it.
 pub const OBSERVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 253);
 
-/// Nobody listens there: an answer of "refused" proves that packets go both ways.
+/// Nothing listens on this port, so "connection refused" proves that packets flow both ways.
 const DISCARD_PORT: u16 = 9;
 
-/// How long a new network may take until all nodes receive from each other. It takes milliseconds.
-const REACHABLE_WITHIN: Duration = Duration::from_secs(10);
+/// Time for a new network to become fully connected. It normally takes milliseconds.
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) const NOT_INSIDE: &str = "refusing to configure a network outside the isolation";
-
-/// A node of a testbed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TestbedNode {
-    /// Its name, `n1`; in this testbed also that of its network namespace.
-    pub name: String,
-    /// Where the other nodes and the clients reach it.
-    pub address: IpAddr,
-    /// Where its host keeps its notes, and by convention its data and logs: on its machine.
-    pub directory: PathBuf,
-}
+pub(crate) const NOT_INSIDE: &str = "refusing to configure a network outside the test's namespaces";
 
 impl TestbedNode {
     fn namespace(&self) -> PathBuf {
@@ -58,16 +48,16 @@ impl TestbedNode {
     }
 }
 
-/// A built testbed as data, from which another process inside makes the same hosts.
+/// The serializable description of a testbed, from which another process in the same namespaces can recreate its hosts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetnsTestbedConfig {
-    /// Which testbed it is.
+    /// The testbed's identity.
     pub identity: TestbedIdentity,
     /// The nodes, `n1` first.
     pub nodes: Vec<TestbedNode>,
 }
 
-/// A built testbed.
+/// Nodes in network namespaces on this machine.
 #[derive(Clone, Debug)]
 pub struct NetnsTestbed {
     config: NetnsTestbedConfig,
@@ -75,40 +65,40 @@ pub struct NetnsTestbed {
 }
 
 impl NetnsTestbed {
-    /// Builds a testbed of `count` nodes, whose directories are `nodes_directory/n1` and so on, and waits until each of them
-    /// and the harness reach each node. What a failure leaves behind ends with the isolation.
+    /// Builds `count` nodes with the directories `nodes_directory/n1` and so on, and waits until the network is fully
+    /// connected. After an error, the kernel removes partial state along with the namespaces.
     pub fn build(namespaces: &TestNamespaces, count: usize, nodes_directory: &Path) -> Result<NetnsTestbed> {
         let here = inode(Path::new("/proc/self/ns/net"))?;
         ensure!(here != namespaces.outside().network && here == namespaces.inside().network, NOT_INSIDE);
         let is_possible = (1..=MAXIMUM_NODES).contains(&count);
         ensure!(is_possible, "a testbed has 1 to {MAXIMUM_NODES} nodes, not {count}");
-        // Daemons are started in directories of their own.
+        // The path must be absolute, because daemons have their own working directories.
         let nodes_directory = std::path::absolute(nodes_directory).context("the directory of the nodes")?;
         let nodes = nodes_of(count, &nodes_directory);
-        keep_ipv6_quiet();
+        disable_ipv6();
         ip::build_switch(&[HARNESS_ADDRESS, OBSERVER_ADDRESS], &nodes)?;
 
         let identity = identity_of(&nodes)?;
         let config = NetnsTestbedConfig { identity, nodes };
         let hosts = local_hosts(&config)?;
-        hosts.iter().try_for_each(|host| host.in_network(keep_ipv6_quiet))?;
+        hosts.iter().try_for_each(|host| host.in_network(disable_ipv6))?;
         ip::set_nodes_up(&config.nodes)?;
         let testbed = NetnsTestbed { config, hosts };
         testbed.wait_until_reachable()?;
         Ok(testbed)
     }
 
-    /// The testbed as data.
+    /// Returns the serializable description.
     pub fn config(&self) -> &NetnsTestbedConfig {
         &self.config
     }
 
-    /// Its hosts, `n1` first.
+    /// Returns the hosts, in node order.
     pub fn hosts(&self) -> Vec<Arc<dyn Host>> {
         self.hosts.iter().map(|host| Arc::new(host.clone()) as Arc<dyn Host>).collect()
     }
 
-    /// All nodes must receive from each other before the first fault, or that fault would be credited with too much.
+    /// The network must work before the first fault, or startup losses would count as that fault's effect.
     fn wait_until_reachable(&self) -> Result<()> {
         let reach_all = |from: &str| -> Result<()> {
             self.config.nodes.iter().filter(|node| node.name != from).try_for_each(|node| reach(from, node))
@@ -118,24 +108,26 @@ impl NetnsTestbed {
     }
 }
 
-/// The hosts of a testbed, for another process inside it such as the nemesis: those of the nodes, and one called [`CLIENTS`], which
-/// is the harness's own network, for faults of clients' links. Their commands are urgent.
+/// Recreates the hosts of a testbed in another process inside it, such as the nemesis.
+///
+/// Returns the nodes' hosts, and a host named [`CLIENTS`] for faults on client links. All of them run commands at high
+/// priority.
 pub fn hosts_from(config: &NetnsTestbedConfig) -> Result<Vec<Arc<dyn Host>>> {
-    let another = "this configuration is of another testbed than the one around this process";
-    let is_ours = identity_of(&config.nodes).context(another)? == config.identity;
-    ensure!(is_ours, "{another}: its boot, PID namespace or network namespaces are others");
+    let mismatch = "this configuration belongs to a different testbed";
+    let is_ours = identity_of(&config.nodes).context(mismatch)? == config.identity;
+    ensure!(is_ours, "{mismatch}: the boot ID, PID namespace or network namespaces do not match");
     let mut hosts = local_hosts(config)?;
     hosts.push(clients_host(config)?);
     Ok(hosts.into_iter().map(|host| Arc::new(host.with_urgent_commands()) as Arc<dyn Host>).collect())
 }
 
-/// That of the testbed around this process, which has these nodes.
+/// Returns the identity of the current testbed.
 fn identity_of(nodes: &[TestbedNode]) -> Result<TestbedIdentity> {
     let inodes = nodes.iter().map(|node| inode(&node.namespace())).collect::<Result<Vec<u64>, _>>()?;
     TestbedIdentity::of_this_testbed(&inodes).context("/proc")
 }
 
-/// Beside the nodes' directories it has one of its own, which stays empty: no daemon of the testbed runs there.
+/// Returns the host for the harness's own network namespace. Its directory stays empty, because no daemon runs there.
 fn clients_host(config: &NetnsTestbedConfig) -> Result<LocalHost> {
     let nodes = config.nodes.first().and_then(|node| node.directory.parent()).unwrap_or(Path::new("."));
     let directory = nodes.with_file_name(CLIENTS);
@@ -158,25 +150,26 @@ pub(crate) fn nodes_of(count: usize, nodes_directory: &Path) -> Vec<TestbedNode>
     numbers.map(node).collect()
 }
 
-/// One try after another until `node` answers: what is new takes a moment.
+/// Retries until `node` answers: new links take a moment to come up.
 fn reach(from: &str, node: &TestbedNode) -> Result<()> {
-    const TRY_FOR: Duration = Duration::from_millis(500);
+    const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
     let target = SocketAddr::from((node.address, DISCARD_PORT));
     let mut detail = String::new();
-    let reached = eventually(REACHABLE_WITHIN, || match TcpStream::connect_timeout(&target, TRY_FOR) {
-        Err(error) if error.kind() != ErrorKind::ConnectionRefused => {
-            detail = error.to_string();
-            false
-        }
-        _ => true,
-    });
-    ensure!(reached, "{from} does not reach {} after {REACHABLE_WITHIN:?}: {detail}", node.name);
+    let reached =
+        eventually(REACHABILITY_TIMEOUT, || match TcpStream::connect_timeout(&target, ATTEMPT_TIMEOUT) {
+            Err(error) if error.kind() != ErrorKind::ConnectionRefused => {
+                detail = error.to_string();
+                false
+            }
+            _ => true,
+        });
+    ensure!(reached, "{from} cannot reach {} after {REACHABILITY_TIMEOUT:?}: {detail}", node.name);
     Ok(())
 }
 
-/// Devices set up here from now on give themselves no IPv6 address, whose neighbour discovery would be noise among the packets
-/// that faults are counted by. A kernel without IPv6 has no such file, and no need of it.
-fn keep_ipv6_quiet() {
+/// Disables IPv6 in the current namespace, because neighbour discovery would distort the packet counts of faults. The
+/// files are absent on a kernel without IPv6.
+fn disable_ipv6() {
     let _ = std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
     let _ = std::fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1");
 }
@@ -190,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_numbered_from_one_and_their_numbers_are_in_their_addresses() {
+    fn node_numbers_start_at_one_and_match_addresses() {
         let nodes = nodes_of(3, Path::new("/tmp/run/nodes"));
         let (name, directory) = ("n3".to_owned(), "/tmp/run/nodes/n3".into());
         assert_eq!(nodes.len(), 3);

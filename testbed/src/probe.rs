@@ -12,7 +12,7 @@ pub enum ProbeStatus {
     Ok,
     Degraded,
     Missing,
-    /// The probe did not run, because something that it needs is missing.
+    /// The probe did not run because a prerequisite is missing.
     NotTested,
 }
 
@@ -32,7 +32,7 @@ impl fmt::Display for ProbeStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     pub name: String,
-    /// What needs it.
+    /// The feature that needs it.
     pub purpose: String,
     /// Whether `labrys test` needs it with its default options.
     pub needed: bool,
@@ -50,25 +50,25 @@ pub struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// Whether `labrys test` can run with its default options.
+    /// Returns whether `labrys test` can run with its default options.
     pub fn can_run_tests(&self) -> bool {
         let fails = |probe: &Probe| matches!(probe.status, ProbeStatus::Missing | ProbeStatus::NotTested);
         !self.probes.iter().any(|probe| probe.needed && fails(probe))
     }
 
-    /// Names of the requirements that `labrys test` needs and that are missing.
+    /// Returns the names of the missing requirements that `labrys test` needs.
     pub fn missing(&self) -> Vec<&str> {
         let missing = self.probes.iter().filter(|probe| probe.needed && probe.status == ProbeStatus::Missing);
         missing.map(|probe| probe.name.as_str()).collect()
     }
 
-    /// 0 if `labrys test` can run, otherwise 255: the environment is the problem.
+    /// Returns 0 if `labrys test` can run, otherwise 255.
     pub fn exit_code(&self) -> u8 {
         if self.can_run_tests() { 0 } else { 255 }
     }
 }
 
-/// Detail of a probe that succeeded, or the problem.
+/// The detail text of a successful probe, or its problem.
 pub type ProbeResult = Result<String, Problem>;
 
 /// Why a probe did not succeed.
@@ -96,7 +96,7 @@ pub fn not_tested(detail: impl Into<String>) -> Problem {
     Problem { status: ProbeStatus::NotTested, detail: detail.into(), fix: String::new() }
 }
 
-/// Whether there is so much of something that a run can be made, and that it can be a long one.
+/// Grades an amount: missing below `least`, degraded below `plenty`.
 pub fn enough(amount: u64, (least, plenty): (u64, u64), detail: String, fix: &str) -> ProbeResult {
     match amount {
         _ if amount >= plenty => Ok(detail),
@@ -114,5 +114,5 @@ pub fn probe(name: &str, purpose: &str, needed: bool, result: ProbeResult) -> Pr
     Probe { name: name.to_owned(), purpose: purpose.to_owned(), needed, status, detail, fix }
 }
 
-/// An address of a network that is reserved for documentation (RFC 5737).
+/// An address reserved for documentation (RFC 5737).
 pub const UNUSED_ADDRESS: &str = "192.0.2.1";

@@ -11,7 +11,7 @@ use crate::disks::DATA_DIRECTORIES;
 use crate::netns::NOT_INSIDE;
 use crate::ssh::all;
 use crate::supervisor::TestNamespaces;
-use crate::{Inventory, LocalHost, Machine, NetnsTestbed, NetnsTestbedConfig, Sent, SshTestbed};
+use crate::{Inventory, LocalHost, Machine, NetnsTestbed, NetnsTestbedConfig, SshTestbed, Upload};
 
 /// The machines of a run.
 #[derive(Default)]
@@ -33,15 +33,15 @@ impl Testbed {
         Ok(Testbed { hosts, netns: Some(testbed.config().clone()), ..Testbed::default() })
     }
 
-    /// Starts agents on the first `count` machines and uploads `sent` to them. `run` names the run's directory there.
+    /// Copies `upload` to the first `count` machines and starts agents on them. `run` names the run's directory there.
     pub fn ssh(
         inventory: &Inventory,
         count: usize,
         run: &str,
         run_tag: &RunTag,
-        sent: Sent<'_>,
+        upload: Upload<'_>,
     ) -> Result<Testbed> {
-        let machines = SshTestbed::build(inventory, count, run, run_tag, sent, None)?;
+        let machines = SshTestbed::build(inventory, count, run, run_tag, upload, None)?;
         let directories = machines.config.nodes.iter().map(|node| node.directory.clone());
         let hosts = machines.hosts().into_iter().zip(directories).collect();
         Ok(Testbed { hosts, machines: Some(machines), ..Testbed::default() })
@@ -67,10 +67,12 @@ impl Testbed {
         Ok(Testbed { hosts, machines, netns: None })
     }
 
-    /// When the nodes have been ended: collects what they have written, with their data unless the run was valid, and leaves the machines
-    /// clean; in words what went wrong, which costs no verdict.
-    pub fn leave(&self, directory: &Path, was_valid: bool) -> Vec<String> {
-        // On this machine it is here already, and worth keeping only where there is something to find in it.
+    /// Collects the nodes' files into `directory` and cleans up the machines. Call it after the nodes have stopped.
+    /// Their data is kept only if the run was not valid.
+    ///
+    /// Returns warnings, which do not affect the verdict.
+    pub fn tear_down(&self, directory: &Path, was_valid: bool) -> Vec<String> {
+        // Local data is already in place, and is only useful for debugging a failure.
         for (_, node) in self.hosts.iter().filter(|_| self.netns.is_some() && was_valid) {
             for data in DATA_DIRECTORIES.map(|directory| node.join(directory)) {
                 match std::fs::remove_dir_all(&data) {
@@ -83,17 +85,17 @@ impl Testbed {
         }
         let Some(machines) = &self.machines else { return Vec::new() };
         let mut problems = machines.collect(directory, !was_valid);
-        // What is not here is kept there.
+        // Keep the remote files if the download failed.
         let remove = problems.is_empty();
         problems.extend(machines.finish(remove));
         problems
     }
 }
 
-/// On each machine, for faults. They know how the nodes' processes are found, and find them now: a fault without a process would have no effect.
+/// Starts an agent on each machine for fault injection, and checks that it can find the node's process.
 fn start_agents(inventory: &Inventory, run: &str, run_tag: &RunTag) -> Result<SshTestbed> {
     let (count, process) = (inventory.machines.len(), inventory.process.as_ref());
-    let agents = SshTestbed::build(inventory, count, run, run_tag, Sent::default(), process)?;
+    let agents = SshTestbed::build(inventory, count, run, run_tag, Upload::default(), process)?;
     let found = agents.find_processes();
     if found.is_err() {
         agents.finish(true).iter().for_each(|problem| tracing::warn!("{problem}"));

@@ -102,7 +102,7 @@ impl TestConfig {
         check(count > 0 || !self.has_machines(), "--testbed", || {
             format!("{} needs machines: add --hosts hosts.toml", self.testbed)
         })?;
-        let with_port = self.hosts.machines.iter().find(|machine| machine.port_of_clients().is_some());
+        let with_port = self.hosts.machines.iter().find(|machine| machine.client_port().is_some());
         check(with_port.is_none() || self.testbed == ATTACHED, "--hosts", || {
             let address = with_port.map_or("", |machine| machine.address.as_str());
             format!(

@@ -1,38 +1,41 @@
-//! [`OutageBudget`]: how much of `--outage-budget` real nodes have spent.
+//! [`OutageBudget`]: tracks how much of `outage-budget` a real run has used.
 //!
-//! The plan keeps to the budget if a new leader takes `--failover-time`. Real systems often take longer: they start slowly, elect several times,
-//! or wait for TCP. So a run also counts the seconds in which no operation succeeded.
+//! The planner assumes that an election takes `--failover-time`. Real systems are often slower: they start slowly, hold
+//! several elections, or wait for TCP retransmissions. So a run also counts the seconds in which no operation
+//! succeeded.
 
 use crate::config::TestConfig;
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
-/// The budget of so many seconds may be spent at the start of a run. Otherwise the first fault would end before a slow system has reacted.
-const ADVANCE_S: u64 = 20;
+/// The budget of this many seconds is available from the start. Otherwise the first fault would end before a slow
+/// system reacts.
+const MIN_ADVANCE_S: u64 = 20;
 
-/// The same for systems that are slower still, in times that they take to choose a new leader.
+/// The same advance in multiples of the failover time, for slower systems. The larger of the two applies.
 const ADVANCE_FAILOVERS: u32 = 10;
 
-/// With fewer operations per second, a second without a success can be chance.
-const LOWEST_RATE: f64 = 10.0;
+/// Below this many operations per second, a second without a success may be chance.
+const MIN_RATE: f64 = 10.0;
 
-/// The seconds of a run in which no operation succeeded, against the share that may be so. O(1).
+/// Compares the seconds without a successful operation to the allowed share. All methods are O(1).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OutageBudget {
     percent: u64,
     advance_s: u64,
     /// Seconds without a success before `counted_until_s`.
     lost_s: u64,
-    /// The second after that of the last success.
+    /// The second after the last success.
     counted_until_s: u64,
 }
 
 impl OutageBudget {
-    /// `None` if there is no limit, the user has listed faults or requires their effect, or operations are too few to show an outage.
+    /// Returns `None` if there is no limit, if faults are explicit or required to take effect, or if the rate is too
+    /// low to detect an outage.
     pub(crate) fn of(config: &TestConfig) -> Option<OutageBudget> {
-        let is_frequent = config.workload_options().rate_per_second.is_none_or(|rate| rate >= LOWEST_RATE);
+        let is_frequent = config.workload_options().rate_per_second.is_none_or(|rate| rate >= MIN_RATE);
         let may_skip = config.faults.0.is_empty() && config.require_effect.is_empty();
-        let advance_s = config.failover_time.saturating_mul(ADVANCE_FAILOVERS).as_secs().max(ADVANCE_S);
+        let advance_s = config.failover_time.saturating_mul(ADVANCE_FAILOVERS).as_secs().max(MIN_ADVANCE_S);
         (config.outage_budget < 100 && may_skip && is_frequent).then_some(OutageBudget {
             percent: config.outage_budget.into(),
             advance_s: advance_s.min(config.time_limit.as_secs()),
@@ -41,21 +44,21 @@ impl OutageBudget {
         })
     }
 
-    /// An operation has succeeded, so long after the start of the run.
-    pub(super) fn note_success(&mut self, now_ns: u64) {
+    /// Records a successful operation at `now_ns` since the start of the run.
+    pub(super) fn record_success(&mut self, now_ns: u64) {
         let second = now_ns / NANOSECONDS_PER_SECOND;
         self.lost_s = self.lost_before_s(second);
         self.counted_until_s = self.counted_until_s.max(second + 1);
     }
 
-    /// Whether one more second without a success would exceed the budget, and one was lost already.
+    /// Returns whether there has been an outage, and one more second of it would exceed the budget.
     pub(super) fn is_spent(&self, now_ns: u64) -> bool {
         let second = now_ns / NANOSECONDS_PER_SECOND;
         let lost_s = self.lost_before_s(second);
         lost_s > 0 && (lost_s + 1) * 100 > (second + 1).max(self.advance_s) * self.percent
     }
 
-    /// When [`OutageBudget::is_spent`] can change next.
+    /// Returns the next time at which [`OutageBudget::is_spent`] can change.
     pub(super) fn next_second_ns(now_ns: u64) -> u64 {
         (now_ns / NANOSECONDS_PER_SECOND + 1) * NANOSECONDS_PER_SECOND
     }

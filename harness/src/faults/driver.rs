@@ -1,4 +1,4 @@
-//! [`FaultDriver`]: carries out the operations of the nemesis thread through the nemesis process, and writes `schedule.jsonl`.
+//! [`FaultDriver`]: executes the nemesis thread's operations through a [`FaultLink`], and writes `schedule.jsonl`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -20,42 +20,43 @@ use labrys_workloads::Op;
 use serde::{Deserialize, Serialize};
 
 use super::generator::{Action, operation, step_of};
-use super::link::ENDS_WITHIN;
+use super::link::EXIT_TIMEOUT;
 use crate::interpreter::{EventSink, NemesisDriver};
 use crate::system::Readiness;
 
-/// What the nemesis process is told when it starts: the content of its set-up file.
+/// The contents of the nemesis process's setup file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NemesisSetup {
-    /// The tag of everything that it makes on hosts.
+    /// The tag on everything that it creates on hosts.
     pub run_tag: RunTag,
-    /// Where it writes what may be applied, before it is.
+    /// The write-ahead journal of faults.
     pub journal: PathBuf,
     /// The machines.
     pub testbed: NetnsTestbedConfig,
 }
 
-/// The nodes that consider themselves the leader now.
+/// Returns the nodes that currently claim to be the leader.
 pub type Leaders = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
 
 struct State {
-    /// `None` once it has been finished.
+    /// `None` after shutdown.
     nemesis: Option<Box<dyn FaultLink>>,
     writer: ScheduleWriter,
     resolver: Resolver,
     injected: BTreeMap<u64, InjectedFault>,
-    /// The faults that change the members.
-    of_members: BTreeSet<u64>,
-    /// How many faults were applied that are not part of the schedule.
+    /// IDs of membership faults.
+    membership_faults: BTreeSet<u64>,
+    /// The number of faults applied outside the schedule.
     unscheduled: u64,
     failure: Option<anyhow::Error>,
-    /// What could not be undone when it was to be, in words, by fault.
+    /// The first undo error of each fault.
     mishaps: BTreeMap<u64, String>,
 }
 
 impl State {
-    /// Asks the nemesis. One that does not answer is ended: what it would say later could be taken for another answer.
-    fn ask(&mut self, request: Request) -> Result<Vec<FaultReport>, ClientError> {
+    /// Sends a request. A nemesis that times out is killed, because its late response could be mistaken for the next
+    /// one.
+    fn request(&mut self, request: Request) -> Result<Vec<FaultReport>, ClientError> {
         let Some(nemesis) = &mut self.nemesis else { return Err(ClientError::Ended) };
         let asked = Instant::now();
         let answer = nemesis.request(request);
@@ -63,37 +64,38 @@ impl State {
             && error.kind() == ErrorKind::WouldBlock
             && let Some(nemesis) = self.nemesis.take()
         {
-            // If even that fails, it ends with the isolation.
+            // If this fails too, the kernel kills it with the test's namespaces.
             let _ = nemesis.finish(Duration::ZERO);
-            let detail = format!("it has done nothing for {:.1} s", asked.elapsed().as_secs_f64());
+            let detail = format!("no response for {:.1} s", asked.elapsed().as_secs_f64());
             return Err(ClientError::Connection(std::io::Error::new(ErrorKind::TimedOut, detail)));
         }
         answer
     }
 
     fn apply(&mut self, fault_id: u64, resolved: &Fault<Nodes>) -> Result<FaultReport, ClientError> {
-        self.of_members.extend((resolved.family() == Family::Membership).then_some(fault_id));
-        self.ask_about_one(Request::Apply { fault_id, resolved: resolved.clone() })
+        self.membership_faults.extend((resolved.family() == Family::Membership).then_some(fault_id));
+        self.request_one(Request::Apply { fault_id, resolved: resolved.clone() })
     }
 
-    /// That members are not back, and why, if that is all that could not be undone.
+    /// If only membership faults could not be undone, returns a message with the reason.
     fn missing_members(&self, answer: &Result<Vec<FaultReport>, ClientError>) -> Option<String> {
         let Err(ClientError::Refused(Failure { faults, left_behind, .. })) = answer else { return None };
         let left = faults.iter().filter(|report| left_behind.contains(&report.fault_id));
         let why = left.flat_map(|report| &report.failures).next_back();
         let why = why.map(|failure| format!(": {}", failure.detail)).unwrap_or_default();
-        (!left_behind.is_empty() && left_behind.iter().all(|id| self.of_members.contains(id)))
-            .then(|| format!("the cluster did not take its members back{why}"))
+        (!left_behind.is_empty() && left_behind.iter().all(|id| self.membership_faults.contains(id)))
+            .then(|| format!("the cluster did not re-add its removed members{why}"))
     }
 
-    /// Asks about a single fault. An answer without its report is an error: nothing would show what became of the fault.
-    fn ask_about_one(&mut self, request: Request) -> Result<FaultReport, ClientError> {
-        let report = self.ask(request)?.pop();
-        report.ok_or_else(|| ClientError::Confused("it has no report of the fault".to_owned()))
+    /// Sends a request about one fault. A response without a report is an error, because the fault's outcome would be
+    /// unknown.
+    fn request_one(&mut self, request: Request) -> Result<FaultReport, ClientError> {
+        let report = self.request(request)?.pop();
+        report.ok_or_else(|| ClientError::Confused("the response has no report of the fault".to_owned()))
     }
 }
 
-/// Carries out the operations of the nemesis thread. One at a time; blocking, because the nemesis is.
+/// Executes the nemesis thread's operations, one at a time. Its methods block.
 #[derive(Clone)]
 pub struct FaultDriver {
     state: Arc<Mutex<State>>,
@@ -101,12 +103,13 @@ pub struct FaultDriver {
     view: Arc<View>,
     leaders: Leaders,
     clock: Arc<dyn Clock>,
-    /// What is applied now, in words, by fault.
+    /// Descriptions of the active faults, by ID.
     active: Arc<Mutex<BTreeMap<u64, String>>>,
 }
 
 impl FaultDriver {
-    /// Writes what is injected to `schedule_file`. `view` is what does not change of that by which targets are chosen.
+    /// Creates a driver that records injected faults in `schedule_file`. `view` is the static part of the cluster view
+    /// for resolving targets.
     pub(crate) fn new(
         nemesis: Box<dyn FaultLink>,
         schedule: &Schedule,
@@ -121,7 +124,7 @@ impl FaultDriver {
             writer: ScheduleWriter::open(schedule_file)?,
             resolver: Resolver::new(seed),
             injected: BTreeMap::new(),
-            of_members: BTreeSet::new(),
+            membership_faults: BTreeSet::new(),
             unscheduled: 0,
             failure: None,
             mishaps: BTreeMap::new(),
@@ -136,13 +139,13 @@ impl FaultDriver {
         })
     }
 
-    /// What is applied now, in words, in the order of the faults' numbers.
+    /// Returns descriptions of the active faults, in ID order.
     pub fn active(&self) -> Vec<String> {
         lock(&self.active).values().cloned().collect()
     }
 
-    /// Carries out one operation of [`PlannedFaults`](super::PlannedFaults): what the history is to say of it, and the error
-    /// if there was one. Blocks for as long as the nemesis needs.
+    /// Executes one operation of [`PlannedFaults`](super::PlannedFaults). Returns the value and the error, if any, for
+    /// the history.
     pub fn perform(&self, op: &Op) -> (Value, Option<Value>) {
         let step = step_of(&op.value).and_then(|(id, action)| Some((action, self.planned.get(&id)?)));
         let Some((action, planned)) = step else {
@@ -164,13 +167,14 @@ impl FaultDriver {
         let value = describe(planned.id, action, &resolved, outcome.as_ref().ok());
         match outcome {
             Ok(_) => {}
-            // A schedule that lacks a fault tells less than happened: the run fails as if the history could not be recorded.
+            // An incomplete schedule would misrepresent the run, so a write error is fatal, as it is for the history.
             Err(error) if action == Action::Apply || error.is::<FileError>() => {
                 state.failure.get_or_insert(error);
             }
-            // Only a cluster that works takes its members back, and other faults may keep it from that for a while.
+            // Re-adding a member needs a working cluster, which other faults may prevent for a while.
             Err(_) if resolved.family() == Family::Membership => {}
-            // Tried again, at the end at the latest; a node that exits whenever it is started again is the system's fault, and the history shows it.
+            // The undo is retried, at the latest at the end. A node that crashes on every restart is the system's bug,
+            // and the history shows it.
             Err(error) => {
                 state.mishaps.entry(planned.id).or_insert_with(|| error.to_string());
             }
@@ -197,13 +201,13 @@ impl FaultDriver {
         answer.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
     }
 
-    /// Undoes a fault. If that fails it counts as applied until [`FaultDriver::heal`].
+    /// Undoes a fault. On failure it stays active until a retry or [`FaultDriver::heal`].
     fn undo(&self, state: &mut State, id: u64) -> Result<FaultReport> {
         let Some(injected) = state.injected.get(&id) else { return Ok(FaultReport::default()) };
         let what = injected.resolved.to_string();
-        match state.ask_about_one(Request::Undo { fault_id: id }) {
+        match state.request_one(Request::Undo { fault_id: id }) {
             Ok(report) => {
-                self.ended(state, id, Ok(Some(&report)))?;
+                self.record_end(state, id, Ok(Some(&report)))?;
                 Ok(report)
             }
             Err(error) => {
@@ -215,8 +219,13 @@ impl FaultDriver {
         }
     }
 
-    /// Writes down how a fault ended: undone, with what was seen of it if there is news, or not to be undone.
-    fn ended(&self, state: &mut State, id: u64, end: Result<Option<&FaultReport>, String>) -> Result<()> {
+    /// Appends a fault to `schedule.jsonl`, with its final report or the error that prevented its undo.
+    fn record_end(
+        &self,
+        state: &mut State,
+        id: u64,
+        end: Result<Option<&FaultReport>, String>,
+    ) -> Result<()> {
         let Some(mut injected) = state.injected.remove(&id) else { return Ok(()) };
         match end {
             Ok(report) => {
@@ -235,7 +244,8 @@ impl FaultDriver {
         Ok(())
     }
 
-    /// Applies a fault that is not part of the schedule, until [`FaultDriver::heal`]. Only the journal has it, so that replays do not repeat it.
+    /// Applies a fault outside the schedule, until [`FaultDriver::heal`]. It is recorded only in the journal, so
+    /// replays do not repeat it.
     pub fn apply_unscheduled(&self, fault: &Fault) -> Result<FaultReport> {
         let mut state = lock(&self.state);
         let resolved = state.resolver.resolve(&Scheduled::at(0, 0, fault.clone()), View::clone(&self.view));
@@ -245,12 +255,14 @@ impl FaultDriver {
         answer.map_err(|error| anyhow!("the nemesis could not apply `{resolved}`: {error}"))
     }
 
-    /// Undoes whatever is still applied, because the run was stopped or an undo failed; in the history and in `schedule.jsonl`
-    /// as if it had been its time. What cannot be undone is written down too. The result is why the cluster does not take its members back, if it
-    /// does not `within` this time: that is up to the system.
+    /// Undoes all faults that are still active because the run was stopped or an undo failed, and records the results
+    /// in the history and `schedule.jsonl`.
+    ///
+    /// The inner error says why the cluster did not re-add removed members `within` the timeout. That is the system's
+    /// failure, not the harness's.
     ///
     /// # Errors
-    /// Any other fault cannot be undone.
+    /// Fails if any other fault cannot be undone.
     pub fn heal(&self, history: &dyn EventSink, within: Duration) -> Result<Readiness> {
         let mut state = lock(&self.state);
         let still_applied = self.planned.values().filter_map(|planned| {
@@ -263,40 +275,43 @@ impl FaultDriver {
         }
         let began = Instant::now();
         loop {
-            let answer = state.ask(Request::UndoAll);
+            let answer = state.request(Request::UndoAll);
             let missing = state.missing_members(&answer);
             let is_last = missing.is_none() || began.elapsed() >= within;
-            let has_ended = |(id, ..): &mut (u64, Op, Fault<Nodes>)| is_last || end_of(*id, &answer).is_ok();
+            let has_ended =
+                |(id, ..): &mut (u64, Op, Fault<Nodes>)| is_last || outcome_of(*id, &answer).is_ok();
             for (id, op, resolved) in still_applied.extract_if(.., has_ended) {
-                let end = end_of(id, &answer);
+                let end = outcome_of(id, &answer);
                 let value = describe(id, Action::Undo, &resolved, end.as_ref().ok().copied().flatten());
                 let error = end.as_ref().err().map(|error| Value::from(error.clone()));
-                self.ended(&mut state, id, end)?;
+                self.record_end(&mut state, id, end)?;
                 history.record(nemesis_event(&op, value, error))?;
             }
             match (answer, missing) {
                 (Ok(_), _) => return Ok(Ok(())),
-                (Err(error), None) => bail!("the nemesis could not undo everything: {error}"),
+                (Err(error), None) => bail!("the nemesis could not undo all faults: {error}"),
                 (_, Some(why)) if is_last => return Ok(Err(why)),
                 _ => {}
             }
         }
     }
 
-    /// What could not be undone at its time, in words: why it could not when that was tried first.
+    /// Returns the first error of each fault that could not be undone on time.
     pub fn mishaps(&self) -> Vec<String> {
         lock(&self.state).mishaps.values().cloned().collect()
     }
 
-    /// The first fault that could not be applied, if there was one. A run whose faults could not be applied has no verdict.
+    /// Takes the first error from applying or recording a fault. A run with such an error has no verdict.
     pub fn failure(&self) -> Option<anyhow::Error> {
         lock(&self.state).failure.take()
     }
 
-    /// Ends the nemesis: a process by closing its input, which is waited for.
+    /// Shuts the nemesis down and waits for it to exit.
     pub fn finish(&self) -> Result<()> {
         let Some(nemesis) = lock(&self.state).nemesis.take() else { return Ok(()) };
-        nemesis.finish(ENDS_WITHIN).map_err(|error| anyhow!("the nemesis could not end: {error}"))
+        nemesis
+            .finish(EXIT_TIMEOUT)
+            .map_err(|error| anyhow!("the nemesis did not shut down cleanly: {error}"))
     }
 
     fn now_ms(&self) -> u64 {
@@ -310,15 +325,18 @@ impl NemesisDriver for FaultDriver {
         let (driver, step) = (self.clone(), op.clone());
         match tokio::task::spawn_blocking(move || driver.perform(&step)).await {
             Ok(performed) => performed,
-            // The interpreter knows what to do about a panic.
+            // The interpreter handles panics.
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
             Err(error) => (op.value.clone(), Some(Value::from(error.to_string()))),
         }
     }
 }
 
-/// What became of a fault when everything was undone, with the news of it if there are any.
-fn end_of(id: u64, answer: &Result<Vec<FaultReport>, ClientError>) -> Result<Option<&FaultReport>, String> {
+/// Extracts one fault's outcome, and its report if there is one, from the response to `UndoAll`.
+fn outcome_of(
+    id: u64,
+    answer: &Result<Vec<FaultReport>, ClientError>,
+) -> Result<Option<&FaultReport>, String> {
     let find = |reports: &'_ [FaultReport]| reports.iter().position(|report| report.fault_id == id);
     match answer {
         Ok(reports) => Ok(find(reports).map(|position| &reports[position])),
@@ -333,7 +351,7 @@ fn nemesis_event(op: &Op, value: Value, error: Option<Value>) -> Draft {
     Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), value).with_error(error)
 }
 
-/// What the history says of a step: the convention that checkers and reports read.
+/// Returns the history value of a completed step, in the format that checkers and reports read.
 pub fn describe(id: u64, action: Action, resolved: &Fault<Nodes>, report: Option<&FaultReport>) -> Value {
     let nodes = resolved.nodes().into_iter().map(Value::from).collect();
     let mut fields = vec![
@@ -361,21 +379,21 @@ mod tests {
     use crate::faults::link::NemesisProcess;
     use crate::interpreter::MemorySink;
 
-    struct Bench {
+    struct Fixture {
         driver: FaultDriver,
         sink: MemorySink,
         directory: tempfile::TempDir,
     }
 
-    impl Bench {
-        /// A driver of a nemesis that gives these answers, whatever it is asked, and then none.
-        fn new(answers: Vec<Outcome>) -> Bench {
-            Bench::with(Fault::Pause { target: Target::One }, answers)
+    impl Fixture {
+        /// Creates a driver whose fake nemesis sends these responses in order, and then hangs.
+        fn new(answers: Vec<Outcome>) -> Fixture {
+            Fixture::with(Fault::Pause { target: Target::One }, answers)
         }
 
-        fn with(fault: Fault, answers: Vec<Outcome>) -> Bench {
-            // Only where there is nothing to wait for is the wait short.
-            let answers_within = Duration::from_millis(if answers.is_empty() { 500 } else { 60_000 });
+        fn with(fault: Fault, answers: Vec<Outcome>) -> Fixture {
+            // Use a short timeout only when the test expects it to fire.
+            let response_timeout = Duration::from_millis(if answers.is_empty() { 500 } else { 60_000 });
             let responses = answers.into_iter().map(|answer| {
                 let line = serde_json::to_string(&answer).expect("an answer");
                 format!("read line; echo '{line}'\n")
@@ -383,7 +401,7 @@ mod tests {
             let script = responses.collect::<String>() + "while read line; do :; done";
             let mut command = Command::new("sh");
             command.args(["-c", &script]);
-            let process = NemesisProcess::spawn(command, answers_within).expect("a shell");
+            let process = NemesisProcess::spawn(command, response_timeout).expect("a shell");
             let directory = tempfile::tempdir().expect("a directory");
             let fault = Scheduled::at(1, 1, fault);
             let clock = Arc::new(MonotonicClock::start());
@@ -396,14 +414,14 @@ mod tests {
                 clock.clone(),
                 Seed(1),
             );
-            Bench { driver: driver.expect("a driver"), sink: MemorySink::new(clock), directory }
+            Fixture { driver: driver.expect("a driver"), sink: MemorySink::new(clock), directory }
         }
 
         fn perform(&self, action: Action) -> Option<Value> {
             self.driver.perform(&operation(action, &self.driver.planned[&0])).1
         }
 
-        /// The steps in the history: action, phase, whether there was an error, and whether the fault took effect.
+        /// Returns the history's steps as (action, phase, has error, took effect).
         fn steps(&self) -> Vec<(String, String, bool, Option<Value>)> {
             let word = |event: &Event, name| {
                 event.value.get(name).and_then(Value::as_text).unwrap_or_default().to_owned()
@@ -439,86 +457,86 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_is_undone_only_at_the_end_is_in_the_history_and_in_the_schedule() {
+    fn a_fault_undone_by_heal_is_recorded() {
         for undo_failed_before in [false, true] {
             let mut answers = vec![Ok(vec![report()])];
             answers.extend(undo_failed_before.then(refused));
             answers.push(Ok(vec![report()]));
-            let bench = Bench::new(answers);
-            assert_eq!(bench.perform(Action::Apply), None);
+            let fixture = Fixture::new(answers);
+            assert_eq!(fixture.perform(Action::Apply), None);
             if undo_failed_before {
-                assert!(bench.perform(Action::Undo).is_some());
+                assert!(fixture.perform(Action::Undo).is_some());
             }
-            assert_eq!(bench.driver.active(), ["pause n1"]);
-            assert_eq!(bench.driver.heal(&bench.sink, Duration::ZERO).expect("healed"), Ok(()));
-            assert_eq!(bench.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
-            let [fault] = &bench.schedule()[..] else { panic!("{:?}", bench.schedule()) };
+            assert_eq!(fixture.driver.active(), ["pause n1"]);
+            assert_eq!(fixture.driver.heal(&fixture.sink, Duration::ZERO).expect("healed"), Ok(()));
+            assert_eq!(fixture.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
+            let [fault] = &fixture.schedule()[..] else { panic!("{:?}", fixture.schedule()) };
             assert!(fault.took_effect && fault.undone_at_ms.is_some());
             assert_eq!(fault.errors.len(), usize::from(undo_failed_before));
-            assert_eq!(bench.driver.mishaps().len(), usize::from(undo_failed_before));
-            assert_eq!(bench.driver.active(), Vec::<String>::new());
+            assert_eq!(fixture.driver.mishaps().len(), usize::from(undo_failed_before));
+            assert_eq!(fixture.driver.active(), Vec::<String>::new());
         }
     }
 
     #[test]
-    fn an_undo_that_succeeds_after_retries_counts_as_one_mishap() {
+    fn a_retried_undo_is_reported_once() {
         let undone = Ok(vec![report()]);
-        let bench = Bench::new(vec![Ok(vec![report()]), refused(), refused(), undone]);
-        assert_eq!(bench.perform(Action::Apply), None);
-        let tried = [(); 3].map(|()| bench.perform(Action::Undo).is_some());
+        let fixture = Fixture::new(vec![Ok(vec![report()]), refused(), refused(), undone]);
+        assert_eq!(fixture.perform(Action::Apply), None);
+        let tried = [(); 3].map(|()| fixture.perform(Action::Undo).is_some());
         assert_eq!(tried, [true, true, false]);
-        assert_eq!(bench.driver.active(), Vec::<String>::new());
-        assert_eq!(bench.driver.mishaps().len(), 1);
-        let [fault] = &bench.schedule()[..] else { panic!("{:?}", bench.schedule()) };
+        assert_eq!(fixture.driver.active(), Vec::<String>::new());
+        assert_eq!(fixture.driver.mishaps().len(), 1);
+        let [fault] = &fixture.schedule()[..] else { panic!("{:?}", fixture.schedule()) };
         assert!(fault.undone_at_ms.is_some());
     }
 
     #[test]
     fn a_fault_that_cannot_be_undone_is_an_error_and_recorded() {
-        let bench = Bench::new(vec![Ok(vec![report()]), refused()]);
-        bench.perform(Action::Apply);
-        let error = bench.driver.heal(&bench.sink, Duration::ZERO).expect_err("left behind");
+        let fixture = Fixture::new(vec![Ok(vec![report()]), refused()]);
+        fixture.perform(Action::Apply);
+        let error = fixture.driver.heal(&fixture.sink, Duration::ZERO).expect_err("left behind");
         assert!(error.to_string().contains("n1 is stubborn"), "{error}");
-        assert_eq!(bench.steps(), [step("invoke", false, None), step("complete", true, None)]);
-        let [fault] = &bench.schedule()[..] else { panic!("{:?}", bench.schedule()) };
+        assert_eq!(fixture.steps(), [step("invoke", false, None), step("complete", true, None)]);
+        let [fault] = &fixture.schedule()[..] else { panic!("{:?}", fixture.schedule()) };
         assert_eq!((fault.undone_at_ms, fault.errors.len()), (None, 1));
     }
 
     #[test]
-    fn members_that_do_not_come_back_are_a_failure_of_the_system_and_not_of_the_nemesis() {
+    fn failing_to_re_add_members_is_the_systems_failure() {
         let removal = Fault::Membership { target: Target::One, change: MembershipChange::Remove };
-        let bench = Bench::with(removal.clone(), vec![Ok(vec![report()]), refused(), refused()]);
-        bench.perform(Action::Apply);
-        assert!(bench.perform(Action::Undo).is_some());
-        assert_eq!(bench.driver.mishaps(), Vec::<String>::new());
-        let healed = bench.driver.heal(&bench.sink, Duration::ZERO).expect("no error");
-        assert_eq!(healed, Err("the cluster did not take its members back".to_owned()));
+        let fixture = Fixture::with(removal.clone(), vec![Ok(vec![report()]), refused(), refused()]);
+        fixture.perform(Action::Apply);
+        assert!(fixture.perform(Action::Undo).is_some());
+        assert_eq!(fixture.driver.mishaps(), Vec::<String>::new());
+        let healed = fixture.driver.heal(&fixture.sink, Duration::ZERO).expect("no error");
+        assert_eq!(healed, Err("the cluster did not re-add its removed members".to_owned()));
 
-        let bench = Bench::with(removal, vec![Ok(vec![report()]), refused(), Ok(vec![report()])]);
-        bench.perform(Action::Apply);
-        assert_eq!(bench.driver.heal(&bench.sink, Duration::MAX).expect("no error"), Ok(()));
-        assert_eq!(bench.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
+        let fixture = Fixture::with(removal, vec![Ok(vec![report()]), refused(), Ok(vec![report()])]);
+        fixture.perform(Action::Apply);
+        assert_eq!(fixture.driver.heal(&fixture.sink, Duration::MAX).expect("no error"), Ok(()));
+        assert_eq!(fixture.steps(), [step("invoke", false, None), step("complete", false, Some(true))]);
     }
 
     #[test]
-    fn an_answer_without_a_report_is_an_error_and_the_fault_counts_as_applied() {
-        let bench = Bench::new(vec![Ok(Vec::new()), Ok(Vec::new())]);
+    fn a_response_without_a_report_leaves_the_fault_active() {
+        let fixture = Fixture::new(vec![Ok(Vec::new()), Ok(Vec::new())]);
         for action in [Action::Apply, Action::Undo] {
-            let error = bench.perform(action);
+            let error = fixture.perform(action);
             let text = error.as_ref().and_then(Value::as_text).unwrap_or_default();
             assert!(text.contains("no report of the fault"), "{error:?}");
-            assert_eq!(bench.driver.active(), ["pause n1"]);
+            assert_eq!(fixture.driver.active(), ["pause n1"]);
         }
     }
 
     #[test]
-    fn a_nemesis_that_does_not_answer_is_an_error_and_ended() {
-        let bench = Bench::new(vec![]);
-        assert!(bench.perform(Action::Apply).is_some());
-        let failure = bench.driver.failure().expect("a failure").to_string();
-        assert!(failure.contains("it has done nothing for "), "{failure}");
-        let error = bench.driver.heal(&bench.sink, Duration::ZERO).expect_err("it is gone").to_string();
+    fn an_unresponsive_nemesis_is_killed() {
+        let fixture = Fixture::new(vec![]);
+        assert!(fixture.perform(Action::Apply).is_some());
+        let failure = fixture.driver.failure().expect("a failure").to_string();
+        assert!(failure.contains("no response for "), "{failure}");
+        let error = fixture.driver.heal(&fixture.sink, Duration::ZERO).expect_err("it is gone").to_string();
         assert!(error.contains("has ended"), "{error}");
-        bench.driver.finish().expect("there is nothing left to end");
+        fixture.driver.finish().expect("there is nothing left to end");
     }
 }

@@ -1,8 +1,8 @@
-//! The harness's side of the nemesis: a plan as a generator of operations, and the driver that carries them out through the
-//! nemesis process and records what came of them.
+//! The harness's side of the nemesis: a generator that turns a schedule into operations, and a driver that executes and
+//! records them.
 //!
-//! A planned fault is two operations of the nemesis thread, `apply` and `undo`; what is planned is symbolic, and is resolved
-//! to nodes when its `apply` is carried out.
+//! Each fault is two operations of the nemesis thread, `apply` and `undo`. Planned targets are symbolic, and are
+//! resolved to nodes when the fault is applied.
 
 mod budget;
 mod driver;

@@ -1,4 +1,4 @@
-//! From a configuration to the faults of its run: which are planned, how often, and which must take effect.
+//! Derives a run's fault schedule, and the faults that must take effect, from its configuration.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use labrys_nemesis::{Family, FaultKind, PlanConfig, Schedule, kinds_without_faul
 
 use crate::config::{ConfigError, TestConfig};
 
-/// The faults of a run: those that its configuration names or else those that its seed plans.
+/// Returns the run's schedule: the explicit faults if there are any, otherwise a plan from the seed.
 pub fn planned(config: &TestConfig) -> Result<Schedule, ConfigError> {
     if !config.faults.0.is_empty() {
         return Ok(config.faults.clone().into());
@@ -16,7 +16,7 @@ pub fn planned(config: &TestConfig) -> Result<Schedule, ConfigError> {
     Ok(plan(config.seed.fork("nemesis"), &plan_config(config)?))
 }
 
-/// The kinds of faults that were asked for and will not come, in words. What they were to test stays untested.
+/// Returns a warning for each requested fault kind that the plan does not contain.
 pub fn unplanned_faults(config: &TestConfig) -> Result<Vec<String>, ConfigError> {
     if !config.faults.0.is_empty() {
         return Ok(Vec::new());
@@ -25,10 +25,10 @@ pub fn unplanned_faults(config: &TestConfig) -> Result<Vec<String>, ConfigError>
     Ok(missing.into_iter().map(|(kind, why)| format!("no {kind} will happen in this run: {why}")).collect())
 }
 
-/// The same test without the kinds of faults that its plan has no room for; unless that is all of them, or faults are required. For kinds that were
-/// drawn: no one has asked for them, and the run is to say what it really has.
+/// Removes the fault kinds that do not fit into the plan, so that a randomized configuration lists only what the run
+/// contains. Keeps them if none would remain, or if faults are required to take effect.
 pub fn without_unplanned_faults(mut config: TestConfig) -> Result<TestConfig, ConfigError> {
-    // With fewer kinds, the others have more turns, and may take the room of yet another one.
+    // Removing a kind gives the others more turns, which may crowd out another one.
     loop {
         let missing = kinds_without_faults(config.seed.fork("nemesis"), &plan_config(&config)?);
         let mut kinds = config.nemesis.clone();
@@ -40,7 +40,7 @@ pub fn without_unplanned_faults(mut config: TestConfig) -> Result<TestConfig, Co
     }
 }
 
-/// The checker that says how the faults of a run were carried out, and whether the required faults took effect.
+/// Returns the checker that reports on the run's faults and verifies that the required ones took effect.
 pub fn coverage(config: &TestConfig) -> Result<FaultCoverage, ConfigError> {
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for fault in &planned(config)?.faults {
@@ -53,7 +53,7 @@ pub fn coverage(config: &TestConfig) -> Result<FaultCoverage, ConfigError> {
 fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
     let milliseconds = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let own_interval = |(kind, interval): (FaultKind, Duration)| (kind.to_string(), milliseconds(interval));
-    // Without an interval, times are around the failover, also that of the quiet periods.
+    // With an interval of zero, all durations scale with the failover time, including fault-free periods.
     let interval_ms = milliseconds(config.nemesis_interval);
     let failover_ms = milliseconds(config.failover_time);
     let usual = PlanConfig::new(
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_interval_faults_are_of_every_scale_around_the_failover() {
+    fn a_zero_interval_spreads_durations_around_the_failover_time() {
         let toml = "nemesis = [\"kill\"]\ntime-limit = \"10m\"\nnemesis-interval = \"0s\"\nfailover-time = \"200ms\"";
         let config = config(toml);
         assert_eq!(
@@ -113,7 +113,7 @@ mod tests {
     fn fault_free_periods_have_the_given_length_and_distance() {
         let toml = "nemesis = [\"kill\"]\ntime-limit = \"2m\"\nnemesis-interval = \"1s\"\nfault-free = \"10s\"\nfault-free-every = \"20s\"";
         let faults = planned(&config(toml)).expect("a plan").faults;
-        // The first begins after half of an interval and the 20 s.
+        // The first period starts after half an interval plus 20 s.
         let is_free = |ms: u64| (ms + 30_000 - 500) % 30_000 >= 20_000;
         assert!(faults.len() > 20, "{faults:?}");
         assert!(
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fault_kinds_that_were_asked_for_can_be_required() {
+    fn requested_fault_kinds_can_be_required() {
         let required = |toml: &str| coverage(&config(toml)).expect("known kinds");
         let all = required("nemesis = [\"kill:leader\", \"pause\"]\nrequire-effect = [\"all\"]");
         assert_eq!(all.required, ["pause", "kill"], "in the order of the families");

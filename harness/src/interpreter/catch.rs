@@ -1,4 +1,4 @@
-//! Panics of code that is not ours (clients, nemesis drivers) as values.
+//! Turns panics of clients and nemesis drivers into values.
 
 use std::any::Any;
 use std::future::Future;
@@ -11,7 +11,8 @@ fn message(payload: &(dyn Any + Send)) -> String {
     text.unwrap_or_else(|| "a panic without a message".to_owned())
 }
 
-/// The result of `future`, or the message of its panic. What the future borrowed must not be used again after a panic but to be dropped.
+/// Returns the output of `future`, or its panic message. After a panic, anything that the future borrowed may only be
+/// dropped.
 pub(super) async fn catch<F: Future>(future: F) -> Result<F::Output, String> {
     let mut future = pin!(future);
     std::future::poll_fn(move |context| {
@@ -24,8 +25,7 @@ pub(super) async fn catch<F: Future>(future: F) -> Result<F::Output, String> {
     .await
 }
 
-/// Drops `value`, whatever its destructor does.
+/// Drops `value`, ignoring a panic in its destructor.
 pub(super) fn drop_quietly<T>(value: T) {
-    // What a client that is being thrown away has to say is of no interest any more.
     let _ = catch_unwind(AssertUnwindSafe(|| drop(value)));
 }

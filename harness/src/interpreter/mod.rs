@@ -1,28 +1,28 @@
-//! The interpreter: asks a generator for operations, carries them out with clients, and records what happened.
+//! The interpreter: takes operations from a generator, executes them with clients, and records the results.
 //!
-//! One task, the *scheduler* ([`Interpreter::run`]), owns the generator and the book-keeping of threads. Every thread of work is
-//! a task of its own, a *worker*, which owns the client of its current process. The scheduler gives a free worker an operation;
-//! the worker records the invocation, calls the client, records the completion, and tells the scheduler. So
+//! The *scheduler* task ([`Interpreter::run`]) owns the generator and tracks which logical threads are free. Each
+//! logical thread is a *worker* task that owns the client of its current process. A worker records the invocation,
+//! calls the client, records the completion, and reports to the scheduler. Therefore:
 //!
-//! - an invocation is stamped, under the lock of the sink, immediately before the client is called: nothing of it can have
-//!   reached the system before;
-//! - a completion is stamped immediately after the client has answered, by the same task, whatever other clients and the
-//!   scheduler are doing: a slow one cannot delay another's timestamps;
-//! - what a thread waits for (opening a client) lies outside of the operation's interval.
+//! - An invocation is timestamped under the sink's lock immediately before the client is called, so the request cannot
+//!   have reached the system earlier.
+//! - A completion is timestamped by the same task immediately after the client returns, so a slow client or scheduler
+//!   cannot delay it.
+//! - The time spent opening a client lies outside the operation's interval.
 //!
-//! How operations end, besides what a client says:
+//! The interpreter handles these cases itself:
 //!
 //! | what happened | completion | error | afterwards |
 //! | --- | --- | --- | --- |
-//! | no client could be opened (or not in time) | `fail` | `[:cannot-open "why"]` | a pause, longer each time |
-//! | no answer in time | `info` | `:timeout` | the client is dropped, the process retired |
+//! | no client could be opened (or not in time) | `fail` | `[:cannot-open "why"]` | exponential backoff |
+//! | the operation timed out | `info` | `:timeout` | the client is dropped, the process retired |
 //! | the client panicked | `info` | `[:client-panicked "message"]` | the client is dropped, the process retired |
-//! | the client said `info` | `info` | the client's | the client is dropped, the process retired |
+//! | the client returned `info` | `info` | the client's | the client is dropped, the process retired |
 //!
-//! The nemesis is a worker, too, with a [`NemesisDriver`] instead of a client; its operations are recorded as pairs of
-//! `info` events. A nemesis that panics, or hangs, ends the run with an error: which faults are applied is not known any more.
+//! The nemesis is also a worker, with a [`NemesisDriver`] instead of a client. Its operations are recorded as pairs of
+//! `info` events. If it panics or hangs, the run fails, because the active faults are no longer known.
 //!
-//! What it costs is in `OPTIMIZATIONS.md` beside this file.
+//! See `OPTIMIZATIONS.md` in this directory for performance notes.
 
 mod catch;
 mod nemesis;
@@ -50,18 +50,18 @@ pub use sink::{EventSink, MemorySink};
 pub use stop::Stop;
 pub use worker::completion;
 
-use worker::{Means, Report, Worker};
+use worker::{Report, Worker, WorkerContext};
 
-/// How operations are carried out.
+/// The interpreter's settings.
 #[allow(missing_docs, reason = "the names say it")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterpreterConfig {
     pub client_threads: usize,
     /// Number of nodes. Thread t is bound to node t modulo this.
     pub nodes: usize,
-    /// What a client is given for an operation.
+    /// The timeout passed to clients.
     pub operation_timeout: Duration,
-    /// Decides which of several free threads gets an operation.
+    /// Seeds the choice among free threads.
     pub seed: Seed,
 }
 
@@ -76,18 +76,18 @@ impl Default for InterpreterConfig {
     }
 }
 
-/// What the interpreter works with.
+/// The components that the interpreter drives.
 #[allow(missing_docs, reason = "the names say it")]
 #[derive(Clone)]
 pub struct Equipment {
     pub clients: Arc<dyn ClientFactory>,
     pub nemesis: Arc<dyn NemesisDriver>,
     pub sink: Arc<dyn EventSink>,
-    /// The clock of the sink: generators are told its time.
+    /// The sink's clock, which generators see too.
     pub clock: Arc<dyn Clock>,
 }
 
-/// How many operations of clients have completed, live.
+/// Live counts of completed client operations.
 #[derive(Debug, Default)]
 pub struct Counters([AtomicU64; 3]);
 
@@ -102,7 +102,7 @@ impl Counters {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Those that ended `ok`, `fail` and `info`.
+    /// Returns the numbers of `ok`, `fail` and `info` completions.
     pub fn now(&self) -> [u64; 3] {
         self.0.each_ref().map(|counter| counter.load(Ordering::Relaxed))
     }
@@ -116,22 +116,21 @@ pub enum RunEnd {
     Stopped,
 }
 
-/// Workers with their clients, and the scheduler's book-keeping. Several generators can be run one after the other; process
-/// numbers and clients go on.
+/// The scheduler and its workers. It can run several generators in sequence, keeping process numbers and clients
+/// between them.
 pub struct Interpreter {
     clock: Arc<dyn Clock>,
     threads: Threads,
     counters: Arc<Counters>,
     raised_timeout: Arc<OnceLock<Duration>>,
-    clients: Vec<Hand>,
-    nemesis: Hand,
+    clients: Vec<WorkerHandle>,
+    nemesis: WorkerHandle,
     reports: mpsc::UnboundedReceiver<Report>,
-    /// Reports that were received together and not looked at yet, the next one last.
+    /// Reports that were received but not yet processed, in reverse order.
     batch: Vec<Report>,
 }
 
-/// The scheduler's end of a worker.
-struct Hand {
+struct WorkerHandle {
     jobs: mpsc::UnboundedSender<Invocation>,
     task: JoinHandle<()>,
 }
@@ -139,73 +138,74 @@ struct Hand {
 const BATCH: usize = 64;
 
 impl Interpreter {
-    /// Starts the workers, on the current tokio runtime. No client is opened yet.
+    /// Spawns the workers on the current tokio runtime. Clients are opened lazily.
     pub fn new(config: &InterpreterConfig, equipment: Equipment) -> Interpreter {
         let (report, reports) = mpsc::unbounded_channel();
         let clock = Arc::clone(&equipment.clock);
         let raised_timeout = Arc::default();
-        let means = Arc::new(Means {
+        let context = Arc::new(WorkerContext {
             config: config.clone(),
             equipment,
             raised_timeout: Arc::clone(&raised_timeout),
         });
         let clients = (0..config.client_threads).map(|number| {
             let (jobs, inbox) = mpsc::unbounded_channel();
-            let worker = Worker::new(number, Arc::clone(&means));
+            let worker = Worker::new(number, Arc::clone(&context));
             let task = tokio::spawn(worker.work(inbox, report.clone()));
-            Hand { jobs, task }
+            WorkerHandle { jobs, task }
         });
         let clients = clients.collect();
         let (jobs, inbox) = mpsc::unbounded_channel();
-        let task = tokio::spawn(nemesis::work(means, inbox, report));
+        let task = tokio::spawn(nemesis::work(context, inbox, report));
         Interpreter {
             clock,
             threads: Threads::new(config.client_threads, config.seed.fork("threads")),
             counters: Arc::default(),
             raised_timeout,
             clients,
-            nemesis: Hand { jobs, task },
+            nemesis: WorkerHandle { jobs, task },
             reports,
             batch: Vec::with_capacity(BATCH),
         }
     }
 
-    /// What has happened so far, live.
+    /// Returns the live completion counters.
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
     }
 
-    /// From now on, a client is given at least so long for an operation. Only the first call counts.
+    /// Raises the operation timeout to at least `timeout`. Only the first call has an effect.
     pub fn raise_operation_timeout(&self, timeout: Duration) {
         self.raised_timeout.get_or_init(|| timeout);
     }
 
-    /// Carries out what `generator` proposes until it is exhausted or `stop` is given, and then waits for the operations in
-    /// flight, which their time-outs bound. Faster in a spawned task than inside `block_on`, which is a thread more. After an error, operations may be in
-    /// flight.
+    /// Executes operations until `generator` is exhausted or `stop` is requested, then waits for those in flight, which
+    /// their timeouts bound. After an error, operations may still be in flight.
+    ///
+    /// This is faster in a spawned task than in `block_on`, which adds a thread.
     pub async fn run(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<RunEnd> {
         let end = self.schedule(generator, stop).await?;
         while !self.threads.is_idle() {
             self.receive().await;
-            self.settle(generator)?;
+            self.process_reports(generator)?;
         }
         Ok(end)
     }
 
-    /// Closes the clients, in an orderly way where they are well.
+    /// Stops the workers and closes their clients.
     pub async fn close(self) {
         let Interpreter { clients, nemesis, .. } = self;
-        let hands = clients.into_iter().chain([nemesis]);
-        let tasks: Vec<JoinHandle<()>> = hands.map(|hand| hand.task).collect();
+        let workers = clients.into_iter().chain([nemesis]);
+        let tasks: Vec<JoinHandle<()>> = workers.map(|worker| worker.task).collect();
         for task in tasks {
-            // A worker that died has said so in its last report.
+            // A worker that panicked has already reported it.
             let _ = task.await;
         }
     }
 
     async fn schedule(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<RunEnd> {
         loop {
-            self.settle(generator)?;
+            self.process_reports(generator)?;
             if stop.is_given() {
                 return Ok(RunEnd::Stopped);
             }
@@ -227,16 +227,16 @@ impl Interpreter {
 
     fn begin(&mut self, invocation: Invocation) {
         self.threads.occupy(invocation.thread);
-        let hand = match invocation.thread {
+        let worker = match invocation.thread {
             Thread::Client(number) => &self.clients[number],
             Thread::Nemesis => &self.nemesis,
         };
-        // Fails if the worker has died, whose last report tells so.
-        let _ = hand.jobs.send(invocation);
+        // This fails only if the worker panicked, which it has reported.
+        let _ = worker.jobs.send(invocation);
     }
 
-    /// Takes the reports that are there already into account.
-    fn settle(&mut self, generator: &mut dyn Generator) -> Result<()> {
+    /// Processes all reports that have already arrived.
+    fn process_reports(&mut self, generator: &mut dyn Generator) -> Result<()> {
         loop {
             while let Some(report) = self.batch.pop() {
                 self.completed(generator, report)?;
@@ -276,7 +276,7 @@ impl Interpreter {
 
     async fn wait_until(&mut self, at_ns: u64, stop: &Stop) {
         let wait = Duration::from_nanos(at_ns.saturating_sub(self.clock.now_ns()));
-        // What is received in time is kept, whatever else comes.
+        // Cancellation is safe: received reports stay in `batch`.
         let _ = tokio::time::timeout(wait, self.wait_for_completion(stop)).await;
     }
 }

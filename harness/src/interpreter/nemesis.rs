@@ -1,4 +1,4 @@
-//! The nemesis thread: its operations are begun and ended like those of clients, but are not operations on the system.
+//! The nemesis worker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,20 +11,19 @@ use labrys_workloads::generator::{Invocation, Thread};
 use tokio::sync::mpsc;
 
 use super::catch::catch;
-use super::worker::{Alarm, Means, Report};
+use super::worker::{PanicGuard, Report, WorkerContext};
 
-/// After this an operation is given up. It must not happen: a nemesis has deadlines of its own.
-const ENDS_WITHIN: Duration = Duration::from_secs(60);
+/// A last resort: the nemesis has shorter timeouts of its own.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Carries out what the generator wants of the nemesis. What blocks belongs on a thread of its own
-/// (`tokio::task::spawn_blocking`).
+/// Executes the generator's nemesis operations. Blocking work belongs in `tokio::task::spawn_blocking`.
 #[async_trait]
 pub trait NemesisDriver: Send + Sync {
-    /// Carries out `op`; what the history is to say of it, and the error if there was one.
+    /// Executes `op`. Returns the value and the error, if any, for the history.
     async fn invoke(&self, op: &Op) -> (Value, Option<Value>);
 }
 
-/// A nemesis that can do nothing, for runs without one.
+/// A driver for runs without faults. It fails every operation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoNemesis;
 
@@ -35,37 +34,37 @@ impl NemesisDriver for NoNemesis {
     }
 }
 
-/// The task of the nemesis thread: works until the scheduler is gone.
+/// Runs until the scheduler is dropped.
 pub(super) async fn work(
-    means: Arc<Means>,
+    context: Arc<WorkerContext>,
     mut jobs: mpsc::UnboundedReceiver<Invocation>,
     report: mpsc::UnboundedSender<Report>,
 ) {
-    let alarm = Alarm { thread: Thread::Nemesis, report };
+    let guard = PanicGuard { thread: Thread::Nemesis, report };
     while let Some(job) = jobs.recv().await {
-        alarm.report(perform(&means, &job.op).await);
+        guard.report(perform(&context, &job.op).await);
     }
 }
 
-/// The last event of an operation. There can be no further one after an error: nobody knows what a driver that hangs or has panicked still
-/// does.
-async fn perform(means: &Means, op: &Op) -> Result<Event> {
+/// Executes an operation and returns its final event. An error is fatal, because a driver that hung or panicked is in
+/// an unknown state.
+async fn perform(context: &WorkerContext, op: &Op) -> Result<Event> {
     let record = |value: Value, error: Option<Value>| {
         let draft = Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), value);
-        means.equipment.sink.record(draft.with_key(op.key.clone()).with_error(error))
+        context.equipment.sink.record(draft.with_key(op.key.clone()).with_error(error))
     };
     record(op.value.clone(), None)?;
-    let performed = tokio::time::timeout(ENDS_WITHIN, catch(means.equipment.nemesis.invoke(op))).await;
+    let performed =
+        tokio::time::timeout(OPERATION_TIMEOUT, catch(context.equipment.nemesis.invoke(op))).await;
     let (error, what) = match performed {
         Ok(Ok((value, error))) => return Ok(record(value, error)?),
         Ok(Err(message)) => {
             let what = format!("it panicked: {message}");
             (Value::vector(vec![Value::keyword("nemesis-panicked"), Value::from(message)]), what)
         }
-        Err(_) => (
-            Value::keyword("timeout"),
-            format!("it did not come to an end within {} s", ENDS_WITHIN.as_secs()),
-        ),
+        Err(_) => {
+            (Value::keyword("timeout"), format!("it timed out after {} s", OPERATION_TIMEOUT.as_secs()))
+        }
     };
     record(op.value.clone(), Some(error))?;
     bail!("the nemesis failed: {what}")

@@ -1,13 +1,14 @@
-//! [`EventSink`]: where the interpreter's events go.
+//! [`EventSink`]: the destination of the interpreter's events.
 
 use std::sync::{Arc, Mutex};
 
 use labrys_history::{Clock, Draft, Event, RecordError, Recorder};
 use labrys_testbed::process::lock;
 
-/// Takes events in, in an order of its own making.
+/// Orders and stores events.
 pub trait EventSink: Send + Sync {
-    /// Gives the event its index and its time, under one lock, so that the order of both is the same; and keeps it. An error ends the run.
+    /// Assigns the event its index and timestamp under one lock, so that both orders agree, and stores it. An error
+    /// ends the run.
     fn record(&self, draft: Draft) -> Result<Event, RecordError>;
 }
 
@@ -17,19 +18,19 @@ impl EventSink for Recorder {
     }
 }
 
-/// A sink that keeps the events in memory, without looking at them: for tests.
+/// An in-memory sink for tests. It does not validate events.
 pub struct MemorySink {
     clock: Arc<dyn Clock>,
     events: Mutex<Vec<Event>>,
 }
 
 impl MemorySink {
-    /// Empty.
+    /// Creates an empty sink.
     pub fn new(clock: Arc<dyn Clock>) -> MemorySink {
         MemorySink { clock, events: Mutex::default() }
     }
 
-    /// The events so far.
+    /// Returns a copy of the events so far.
     pub fn events(&self) -> Vec<Event> {
         lock(&self.events).clone()
     }

@@ -1,30 +1,30 @@
-//! [`Stop`]: "begin nothing new", given once, seen by all.
+//! [`Stop`]: a cancellation token.
 
 use tokio::sync::watch::Sender;
 
-/// The wish that a run ends early and in an orderly way. Clones share it.
+/// A request to end the run gracefully. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Stop(Sender<bool>);
 
 impl Stop {
-    /// Not given yet.
+    /// Creates a token that has not been triggered.
     pub fn new() -> Stop {
         Stop::default()
     }
 
-    /// Gives it. Again does no harm.
+    /// Requests the stop. Idempotent.
     pub fn give(&self) {
         self.0.send_replace(true);
     }
 
-    /// Whether it has been given.
+    /// Returns whether the stop has been requested.
     pub fn is_given(&self) -> bool {
         *self.0.borrow()
     }
 
-    /// Returns when it is given.
+    /// Waits until the stop is requested.
     pub async fn given(&self) {
-        // Fails only when there is no sender any more, and here is one.
+        // Cannot fail: `self` keeps the sender alive.
         let _ = self.0.subscribe().wait_for(|is_given| *is_given).await;
     }
 }

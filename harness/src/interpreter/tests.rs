@@ -1,4 +1,4 @@
-//! What the interpreter promises, with clients made for the purpose. Times are tokio's: paused, unless threads are real.
+//! Tests of the interpreter with scripted clients. Most use tokio's paused clock.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +17,7 @@ use labrys_workloads::{BoxGenerator, Client, GeneratorExt, Op, OpenError, Outcom
 
 use super::*;
 
-/// Tokio's clock, so that paused time passes in the history, too.
+/// Tokio's clock, so that the history sees paused time too.
 struct TokioClock(tokio::time::Instant);
 
 impl Clock for TokioClock {
@@ -27,10 +27,10 @@ impl Clock for TokioClock {
 }
 
 type Answer = Pin<Box<dyn Future<Output = Outcome> + Send>>;
-/// What a client does with an operation of a process.
+/// Maps an operation and its process to the outcome.
 type Behaviour = Arc<dyn Fn(Op, u64) -> Answer + Send + Sync>;
 
-/// Opens clients of that behaviour, and counts.
+/// A client factory with a scripted behaviour, which counts opens, closes and drops.
 #[derive(Clone)]
 struct Scripted {
     behaviour: Behaviour,
@@ -88,27 +88,27 @@ impl Drop for ScriptedClient {
     }
 }
 
-struct Ran {
+struct RunResult {
     events: Vec<Event>,
     end: anyhow::Result<RunEnd>,
 }
 
-impl Ran {
+impl RunResult {
     fn count(&self, kind: EventKind) -> usize {
         self.events.iter().filter(|event| event.kind == kind).count()
     }
 }
 
-struct Bench {
+struct Fixture {
     config: InterpreterConfig,
     clients: Arc<dyn ClientFactory>,
     nemesis: Arc<dyn NemesisDriver>,
     stop: Stop,
 }
 
-impl Bench {
-    fn new(client_threads: usize, clients: impl ClientFactory + 'static) -> Bench {
-        Bench {
+impl Fixture {
+    fn new(client_threads: usize, clients: impl ClientFactory + 'static) -> Fixture {
+        Fixture {
             config: InterpreterConfig { client_threads, ..InterpreterConfig::default() },
             clients: Arc::new(clients),
             nemesis: Arc::new(NoNemesis),
@@ -121,13 +121,13 @@ impl Bench {
         Interpreter::new(&self.config, Equipment { clients, nemesis, sink, clock })
     }
 
-    async fn run(self, mut generator: impl Generator) -> Ran {
+    async fn run(self, mut generator: impl Generator) -> RunResult {
         let clock: Arc<dyn Clock> = Arc::new(TokioClock(tokio::time::Instant::now()));
         let sink = Arc::new(MemorySink::new(Arc::clone(&clock)));
         let mut interpreter = self.interpreter(sink.clone(), clock);
         let end = interpreter.run(&mut generator, &self.stop).await;
         interpreter.close().await;
-        Ran { events: sink.events(), end }
+        RunResult { events: sink.events(), end }
     }
 }
 
@@ -149,7 +149,7 @@ fn line(process: &str, kind: &'static str, error: &str) -> (String, &'static str
     (process.to_owned(), kind, error.to_owned())
 }
 
-// --- a run as a whole ---
+// --- whole runs ---
 
 fn register(seed: u64, concurrency: usize) -> labrys_workloads::Workload {
     let options = WorkloadOptions {
@@ -162,7 +162,7 @@ fn register(seed: u64, concurrency: usize) -> labrys_workloads::Workload {
     labrys_workloads::build("register", &options).expect("the options are right")
 }
 
-/// Clients of a map in memory. Some operations are refused, and some answers lost, by their numbers.
+/// Clients of an in-memory map. Every twentieth operation is refused, and another loses its response.
 fn unreliable() -> Scripted {
     let (map, number) = (InMemory::new(Breakage::None), AtomicU64::new(0));
     Scripted::new(move |op, _| {
@@ -178,14 +178,14 @@ fn unreliable() -> Scripted {
     })
 }
 
-/// Runs the register workload on a map in memory with errors of every kind, on two real threads, into a file.
+/// Runs the register workload against the unreliable map on two OS threads, and records to `file`.
 fn run_into(file: &Path, operations: u64) -> [u64; 3] {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime starts").block_on(async {
         let clock = MonotonicClock::start();
         let recorder = Arc::new(Recorder::create(file, clock).expect("the file can be made"));
         let mut workload = register(3, 10);
-        let mut interpreter = Bench::new(10, unreliable()).interpreter(recorder.clone(), Arc::new(clock));
+        let mut interpreter = Fixture::new(10, unreliable()).interpreter(recorder.clone(), Arc::new(clock));
         let breaking = repeat(op("break")).stagger(Duration::from_millis(5), Seed(1)).limit(10);
         let main = workload.generator.limit(operations).boxed();
         let mut both = any(vec![main, nemesis(breaking).boxed()]);
@@ -201,7 +201,7 @@ fn run_into(file: &Path, operations: u64) -> [u64; 3] {
 }
 
 #[test]
-fn what_a_run_against_a_map_in_memory_records_is_a_valid_history() {
+fn the_recorded_history_is_well_formed() {
     let directory = tempfile::tempdir().expect("there is a directory for temporary files");
     let file = directory.path().join("history.jsonl");
     let [ok, fail, info] = run_into(&file, 2_000);
@@ -219,9 +219,9 @@ fn what_a_run_against_a_map_in_memory_records_is_a_valid_history() {
 async fn the_same_seed_gives_one_thread_the_same_operations() {
     let mut histories = Vec::new();
     for _ in 0..2 {
-        let ran = Bench::new(1, unreliable()).run(register(9, 1).generator.limit(500)).await;
-        assert_eq!(ran.count(EventKind::Invoke), 500);
-        histories.push(ran.events);
+        let result = Fixture::new(1, unreliable()).run(register(9, 1).generator.limit(500)).await;
+        assert_eq!(result.count(EventKind::Invoke), 500);
+        histories.push(result.events);
     }
     assert_eq!(histories[0], histories[1]);
 }
@@ -231,7 +231,7 @@ async fn generators_run_one_after_the_other_share_processes_and_clients() {
     let script = Scripted::new(|op, _| async move { Outcome::Ok(op.value) });
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(0));
     let sink = Arc::new(MemorySink::new(Arc::clone(&clock)));
-    let mut interpreter = Bench::new(1, script.clone()).interpreter(sink.clone(), clock);
+    let mut interpreter = Fixture::new(1, script.clone()).interpreter(sink.clone(), clock);
     for _ in 0..3 {
         interpreter.run(&mut reads(2), &Stop::new()).await.expect("nothing goes wrong");
     }
@@ -242,23 +242,23 @@ async fn generators_run_one_after_the_other_share_processes_and_clients() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn threads_are_bound_to_nodes_in_turn_also_after_a_retirement() {
+async fn threads_keep_their_node_when_a_process_is_retired() {
     let script = Scripted::new(|_, _| async { Outcome::Info { error: Value::keyword("unknown") } });
-    let mut bench = Bench::new(3, script.clone());
-    bench.config.nodes = 2;
-    bench.run(reads(60)).await;
+    let mut fixture = Fixture::new(3, script.clone());
+    fixture.config.nodes = 2;
+    fixture.run(reads(60)).await;
     let opened: BTreeMap<u64, usize> = script.opened().into_iter().collect();
     assert!(opened.len() == 60 && opened.iter().all(|(process, node)| *node == (process % 3) as usize % 2));
 }
 
-// --- how operations end ---
+// --- outcomes ---
 
 fn unlucky() -> Outcome {
     panic!("no such luck")
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_with_an_unknown_end_retires_the_process_and_drops_the_client() {
+async fn an_indeterminate_outcome_retires_the_process_and_drops_the_client() {
     let ends: [(&str, fn() -> Answer); 3] = [
         (":lost", || Box::pin(async { Outcome::Info { error: Value::keyword("lost") } })),
         (":timeout", || Box::pin(std::future::pending())),
@@ -268,15 +268,15 @@ async fn an_operation_with_an_unknown_end_retires_the_process_and_drops_the_clie
         let script = Scripted::new(move |op, process| async move {
             if process == 0 { first().await } else { Outcome::Ok(op.value) }
         });
-        let ran = Bench::new(1, script.clone()).run(reads(2)).await;
+        let result = Fixture::new(1, script.clone()).run(reads(2)).await;
         let expected =
             [line("0", "invoke", ""), line("0", "info", error), line("1", "invoke", ""), line("1", "ok", "")];
-        assert_eq!(shape(&ran.events), expected);
-        // One second and the grace; tokio's timers are exact to the millisecond.
+        assert_eq!(shape(&result.events), expected);
+        // The timeout plus the grace period. Tokio's timers have millisecond resolution.
         let ended_ms = if error == ":timeout" { 1250 } else { 0 };
-        assert_eq!(ran.events[1].time_ns / 1_000_000, ended_ms, "{error}");
+        assert_eq!(result.events[1].time_ns / 1_000_000, ended_ms, "{error}");
         assert_eq!(script.opened(), [(0, 0), (1, 0)], "{error}");
-        assert_eq!(script.closed.load(Ordering::SeqCst), 1, "{error}: only that which was well");
+        assert_eq!(script.closed.load(Ordering::SeqCst), 1, "{error}: only the healthy client is closed");
         assert_eq!(script.dropped.load(Ordering::SeqCst), 2, "{error}");
     }
 }
@@ -284,18 +284,18 @@ async fn an_operation_with_an_unknown_end_retires_the_process_and_drops_the_clie
 #[tokio::test(start_paused = true)]
 async fn a_fail_retires_no_process() {
     let script = Scripted::new(|_, _| async { Outcome::Fail { error: Value::keyword("refused") } });
-    let ran = Bench::new(1, script.clone()).run(reads(3)).await;
-    assert_eq!(ran.count(EventKind::Fail), 3);
+    let result = Fixture::new(1, script.clone()).run(reads(3)).await;
+    assert_eq!(result.count(EventKind::Fail), 3);
     assert_eq!(script.opened(), [(0, 0)]);
 }
 
-/// Cannot be opened the first three times, each time in another way; never, if it counts from [`NEVER`].
-struct HardToOpen(AtomicU64);
+/// Fails the first three opens, each in a different way. Starting from [`NEVER`], it always fails.
+struct FlakyFactory(AtomicU64);
 
 const NEVER: u64 = 1 << 60;
 
 #[async_trait]
-impl ClientFactory for HardToOpen {
+impl ClientFactory for FlakyFactory {
     async fn open(&self, process: u64, _: usize) -> Result<Box<dyn Client>, OpenError> {
         match self.0.fetch_add(1, Ordering::SeqCst) {
             0 | NEVER.. => {
@@ -310,7 +310,7 @@ impl ClientFactory for HardToOpen {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_cannot_be_opened_fails_the_operation_and_keeps_the_process() {
-    let ran = Bench::new(1, HardToOpen(AtomicU64::new(0))).run(reads(4)).await;
+    let result = Fixture::new(1, FlakyFactory(AtomicU64::new(0))).run(reads(4)).await;
     let refused = "[:cannot-open \"cannot open a client of process 0 at n1:1: refused\"]";
     let expected = [
         line("0", "invoke", ""),
@@ -322,25 +322,25 @@ async fn a_client_that_cannot_be_opened_fails_the_operation_and_keeps_the_proces
         line("0", "invoke", ""),
         line("0", "ok", ""),
     ];
-    assert_eq!(shape(&ran.events), expected);
-    // Pauses of 10 and 20 ms, the second followed by the second that the third attempt took.
-    let times: Vec<u64> = ran.events.iter().step_by(2).map(|event| event.time_ns / 1_000_000).collect();
+    assert_eq!(shape(&result.events), expected);
+    // Backoffs of 10, 20 and 40 ms. The third attempt also takes its one-second timeout.
+    let times: Vec<u64> = result.events.iter().step_by(2).map(|event| event.time_ns / 1_000_000).collect();
     assert!(times[1] >= 10 && times[2] >= times[1] + 20 + 1000 && times[3] >= times[2] + 40, "{times:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_system_that_cannot_be_reached_is_not_asked_as_fast_as_possible() {
+async fn failed_opens_back_off() {
     let generator = reads(1_000_000).time_limit(Duration::from_secs(10));
-    let ran = Bench::new(1, HardToOpen(AtomicU64::new(NEVER))).run(generator).await;
-    let failed = ran.count(EventKind::Fail);
+    let result = Fixture::new(1, FlakyFactory(AtomicU64::new(NEVER))).run(generator).await;
+    let failed = result.count(EventKind::Fail);
     assert!((10..40).contains(&failed), "{failed}");
-    assert_eq!(ran.end.expect("it ends"), RunEnd::Exhausted);
+    assert_eq!(result.end.expect("it ends"), RunEnd::Exhausted);
 }
 
 // --- time ---
 
 #[tokio::test(start_paused = true)]
-async fn an_invocation_is_recorded_before_the_client_is_called_and_a_completion_after_it_answered() {
+async fn invocation_and_completion_enclose_the_client_call() {
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(0));
     let sink = Arc::new(MemorySink::new(Arc::clone(&clock)));
     let seen = Arc::clone(&sink);
@@ -358,7 +358,7 @@ async fn an_invocation_is_recorded_before_the_client_is_called_and_a_completion_
             Outcome::Ok(op.value)
         }
     });
-    let mut interpreter = Bench::new(4, script).interpreter(sink, clock);
+    let mut interpreter = Fixture::new(4, script).interpreter(sink, clock);
     interpreter.run(&mut reads(40), &Stop::new()).await.expect("nothing goes wrong");
     assert_eq!(interpreter.counters().now(), [40, 0, 0]);
     interpreter.close().await;
@@ -370,9 +370,9 @@ async fn a_slow_client_does_not_delay_the_times_of_others() {
         tokio::time::sleep(Duration::from_millis(if process == 0 { 900 } else { 1 })).await;
         Outcome::Ok(op.value)
     });
-    let ran = Bench::new(3, script).run(reads(500)).await;
+    let result = Fixture::new(3, script).run(reads(500)).await;
     let mut begun = BTreeMap::new();
-    for event in &ran.events {
+    for event in &result.events {
         if event.kind == EventKind::Invoke {
             begun.insert(event.process.clone(), event.time_ns);
         } else {
@@ -384,21 +384,21 @@ async fn a_slow_client_does_not_delay_the_times_of_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_raised_timeout_counts_for_later_operations_and_is_never_a_shorter_one() {
+async fn raising_the_timeout_affects_later_operations_and_never_lowers_it() {
     let outcomes = async |configured_s: u64, raised_s: u64| {
-        let mut bench = Bench::new(
+        let mut fixture = Fixture::new(
             1,
             Scripted::new(|op, _| async move {
                 tokio::time::sleep(Duration::from_secs(10)).await;
                 Outcome::Ok(op.value)
             }),
         );
-        bench.config.operation_timeout = Duration::from_secs(configured_s);
+        fixture.config.operation_timeout = Duration::from_secs(configured_s);
         let clock: Arc<dyn Clock> = Arc::new(TokioClock(tokio::time::Instant::now()));
-        let mut interpreter = bench.interpreter(Arc::new(MemorySink::new(Arc::clone(&clock))), clock);
-        interpreter.run(&mut reads(1), &bench.stop).await.expect("it ends");
+        let mut interpreter = fixture.interpreter(Arc::new(MemorySink::new(Arc::clone(&clock))), clock);
+        interpreter.run(&mut reads(1), &fixture.stop).await.expect("it ends");
         interpreter.raise_operation_timeout(Duration::from_secs(raised_s));
-        interpreter.run(&mut reads(2), &bench.stop).await.expect("it ends");
+        interpreter.run(&mut reads(2), &fixture.stop).await.expect("it ends");
         interpreter.counters().now()
     };
     assert_eq!(outcomes(1, 20).await, [2, 0, 1]);
@@ -406,11 +406,11 @@ async fn a_raised_timeout_counts_for_later_operations_and_is_never_a_shorter_one
 }
 
 #[tokio::test(start_paused = true)]
-async fn operations_begin_when_the_generator_says() {
+async fn operations_start_at_the_generators_times() {
     let paced = || clients(repeat(op("read")).stagger(Duration::from_millis(50), Seed(1)).limit(4));
     let planned = Simulation::new(3).latency_ns(0).run(paced());
-    let ran = Bench::new(3, NoOp).run(paced()).await;
-    let begun = ran.events.iter().filter(|event| event.kind == EventKind::Invoke);
+    let result = Fixture::new(3, NoOp).run(paced()).await;
+    let begun = result.events.iter().filter(|event| event.kind == EventKind::Invoke);
     let times = |event: &Event| event.time_ns / 1_000_000;
     let late_ms: Vec<u64> = begun
         .zip(planned.invocations())
@@ -421,10 +421,10 @@ async fn operations_begin_when_the_generator_says() {
 
 // --- the nemesis ---
 
-struct Breaking;
+struct FakeNemesis;
 
 #[async_trait]
-impl NemesisDriver for Breaking {
+impl NemesisDriver for FakeNemesis {
     async fn invoke(&self, op: &Op) -> (Value, Option<Value>) {
         match &*op.f {
             "panic" => panic!("no such luck"),
@@ -436,43 +436,43 @@ impl NemesisDriver for Breaking {
 }
 
 #[tokio::test(start_paused = true)]
-async fn operations_of_the_nemesis_are_pairs_of_info_events_whatever_becomes_of_them() {
+async fn nemesis_operations_are_pairs_of_info_events() {
     let ops = ["partition", "refuse", "partition"].map(op);
-    let bench = Bench { nemesis: Arc::new(Breaking), ..Bench::new(2, NoOp) };
-    let ran = bench.run(any(vec![nemesis(from_iter(ops)).boxed(), reads(10)])).await;
-    assert_eq!(ran.count(EventKind::Ok), 10);
+    let fixture = Fixture { nemesis: Arc::new(FakeNemesis), ..Fixture::new(2, NoOp) };
+    let result = fixture.run(any(vec![nemesis(from_iter(ops)).boxed(), reads(10)])).await;
+    assert_eq!(result.count(EventKind::Ok), 10);
     let of_nemesis: Vec<Event> =
-        ran.events.into_iter().filter(|event| event.process == Process::nemesis()).collect();
+        result.events.into_iter().filter(|event| event.process == Process::nemesis()).collect();
     let errors = ["", "", "", ":refused", "", ""];
     assert_eq!(shape(&of_nemesis), errors.map(|error| line("nemesis", "info", error)));
     assert_eq!(of_nemesis[1].value, Value::from("n1 | n2"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_nemesis_that_panics_or_hangs_ends_the_run_with_an_error_that_is_in_the_history() {
+async fn a_nemesis_panic_or_hang_is_recorded_and_fails_the_run() {
     for (f, error, what) in [
         ("panic", "[:nemesis-panicked \"no such luck\"]", "it panicked: no such luck"),
-        ("hang", ":timeout", "it did not come to an end within 60 s"),
+        ("hang", ":timeout", "it timed out after 60 s"),
     ] {
-        let bench = Bench { nemesis: Arc::new(Breaking), ..Bench::new(2, NoOp) };
-        let ran = bench.run(nemesis(from_iter([op(f), op("partition")]))).await;
+        let fixture = Fixture { nemesis: Arc::new(FakeNemesis), ..Fixture::new(2, NoOp) };
+        let result = fixture.run(nemesis(from_iter([op(f), op("partition")]))).await;
         let expected = [line("nemesis", "info", ""), line("nemesis", "info", error)];
-        assert_eq!(shape(&ran.events), expected, "nothing is asked of it afterwards");
-        assert_eq!(ran.end.expect_err(f).to_string(), format!("the nemesis failed: {what}"));
+        assert_eq!(shape(&result.events), expected, "nothing is asked of it afterwards");
+        assert_eq!(result.end.expect_err(f).to_string(), format!("the nemesis failed: {what}"));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_go_on_while_the_nemesis_is_at_work() {
-    let bench = Bench { nemesis: Arc::new(Breaking), ..Bench::new(2, NoOp) };
+async fn clients_continue_during_a_nemesis_operation() {
+    let fixture = Fixture { nemesis: Arc::new(FakeNemesis), ..Fixture::new(2, NoOp) };
     let hang = nemesis(from_iter([op("hang")])).boxed();
     let work = reads(20).stagger(Duration::from_millis(500), Seed(1)).boxed();
-    let ran = bench.run(any(vec![hang, work])).await;
-    assert_eq!(ran.count(EventKind::Ok), 20);
-    assert_eq!(ran.events.last().expect("there are events").process, Process::nemesis());
+    let result = fixture.run(any(vec![hang, work])).await;
+    assert_eq!(result.count(EventKind::Ok), 20);
+    assert_eq!(result.events.last().expect("there are events").process, Process::nemesis());
 }
 
-// --- the end ---
+// --- stopping ---
 
 fn stop_after(stop: Stop, ms: u64) {
     tokio::spawn(async move {
@@ -482,50 +482,50 @@ fn stop_after(stop: Stop, ms: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_begins_nothing_new_and_waits_for_what_is_in_flight() {
+async fn stop_starts_nothing_new_and_drains_operations_in_flight() {
     let script = Scripted::new(|op, _| async move {
         tokio::time::sleep(Duration::from_millis(100)).await;
         Outcome::Ok(op.value)
     });
-    let bench = Bench::new(4, script);
-    stop_after(bench.stop.clone(), 250);
-    let ran = bench.run(reads(1_000_000)).await;
+    let fixture = Fixture::new(4, script);
+    stop_after(fixture.stop.clone(), 250);
+    let result = fixture.run(reads(1_000_000)).await;
     let begun = |event: &&Event| event.kind == EventKind::Invoke;
-    assert!(ran.events.iter().filter(begun).all(|event| event.time_ns < 251_000_000));
-    assert_eq!((ran.count(EventKind::Invoke), ran.count(EventKind::Ok)), (12, 12));
-    assert_eq!(ran.end.expect("it ends"), RunEnd::Stopped);
+    assert!(result.events.iter().filter(begun).all(|event| event.time_ns < 251_000_000));
+    assert_eq!((result.count(EventKind::Invoke), result.count(EventKind::Ok)), (12, 12));
+    assert_eq!(result.end.expect("it ends"), RunEnd::Stopped);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_ends_a_wait_for_a_time_and_one_for_a_client_that_hangs() {
+async fn stop_interrupts_waiting_for_a_timer_or_a_hung_client() {
     let late = clients(repeat(op("read")).stagger(Duration::from_secs(9999), Seed(1))).boxed();
     for (generator, begun) in [(reads(10), 1), (late, 0)] {
-        let bench = Bench::new(1, Scripted::new(|_, _| std::future::pending()));
-        stop_after(bench.stop.clone(), 10);
-        let ran = bench.run(generator).await;
-        assert_eq!((ran.count(EventKind::Invoke), ran.count(EventKind::Info)), (begun, begun));
-        assert_eq!(ran.end.expect("it ends"), RunEnd::Stopped);
+        let fixture = Fixture::new(1, Scripted::new(|_, _| std::future::pending()));
+        stop_after(fixture.stop.clone(), 10);
+        let result = fixture.run(generator).await;
+        assert_eq!((result.count(EventKind::Invoke), result.count(EventKind::Info)), (begun, begun));
+        assert_eq!(result.end.expect("it ends"), RunEnd::Stopped);
     }
-    let bench = Bench::new(1, NoOp);
-    bench.stop.give();
-    let ran = bench.run(reads(10)).await;
-    assert_eq!((ran.end.expect("it ends"), ran.events.len()), (RunEnd::Stopped, 0), "before it began");
+    let fixture = Fixture::new(1, NoOp);
+    fixture.stop.give();
+    let result = fixture.run(reads(10)).await;
+    assert_eq!((result.end.expect("it ends"), result.events.len()), (RunEnd::Stopped, 0), "before it began");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_generator_that_waits_for_nothing_is_an_error_and_no_endless_wait() {
-    let ran = Bench::new(1, NoOp).run(repeat(op("read")).on_threads(|_| false)).await;
-    assert!(ran.end.expect_err("stuck").to_string().contains("is stuck"));
+async fn a_stuck_generator_is_an_error() {
+    let result = Fixture::new(1, NoOp).run(repeat(op("read")).on_threads(|_| false)).await;
+    assert!(result.end.expect_err("stuck").to_string().contains("is stuck"));
 }
 
-/// A sink that breaks, or panics, at an event.
-struct Breaks {
+/// A sink that fails or panics at the event with index `at`.
+struct FailingSink {
     inner: MemorySink,
     at: u64,
     panics: bool,
 }
 
-impl EventSink for Breaks {
+impl EventSink for FailingSink {
     fn record(&self, draft: Draft) -> Result<Event, RecordError> {
         if self.inner.events().len() as u64 == self.at {
             assert!(!self.panics, "no such luck");
@@ -537,19 +537,19 @@ impl EventSink for Breaks {
 
 async fn run_into_breaking_sink(at: u64, panics: bool) -> anyhow::Result<RunEnd> {
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(0));
-    let sink = Arc::new(Breaks { inner: MemorySink::new(Arc::clone(&clock)), at, panics });
-    let mut interpreter = Bench::new(10, NoOp).interpreter(sink, clock);
+    let sink = Arc::new(FailingSink { inner: MemorySink::new(Arc::clone(&clock)), at, panics });
+    let mut interpreter = Fixture::new(10, NoOp).interpreter(sink, clock);
     let end = interpreter.run(&mut reads(1000), &Stop::new()).await;
     interpreter.close().await;
     end
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_history_that_cannot_be_written_and_a_worker_that_dies_end_the_run() {
+async fn a_sink_error_or_worker_panic_fails_the_run() {
     for at in [0, 1, 100, 101] {
         let error = run_into_breaking_sink(at, false).await.expect_err("it cannot be written");
         assert!(matches!(error.downcast_ref(), Some(RecordError::Finished)), "{at}: {error}");
     }
     let error = run_into_breaking_sink(50, true).await.expect_err("a worker dies").to_string();
-    assert!(error.contains(" died; this is a bug"), "{error}");
+    assert!(error.contains(" panicked; this is a bug"), "{error}");
 }

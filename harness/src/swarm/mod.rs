@@ -1,11 +1,12 @@
-//! Swarm testing: for each option that is not set, the seed draws a value, within what the system offers.
+//! Swarm testing: randomizes every unset option from the seed, within what the system supports.
 //!
-//! A run has the faults of some random families, and a cluster, clients and options of the system of its own. Many such runs reach
-//! more than as many runs of one configuration, also of one that has everything: features of a run can hide what others would show (Groce and
-//! others, *Swarm Testing*, ISSTA 2012). [`tables`] has all numbers.
+//! Each run gets a random subset of fault families, and its own cluster size, clients and system options. Many such
+//! runs cover more than the same number of runs with one configuration, even one that enables everything, because one
+//! feature can mask the bugs of another (Groce et al., *Swarm Testing*, ISSTA 2012). The probabilities are in
+//! [`tables`].
 //!
-//! Pure: [`drawn`] is a function of its arguments. Each option has a random stream of its own, so that a user who sets one option leaves the
-//! others as they were, unless they depend on it.
+//! [`drawn`] is a pure function. Each option has its own random stream, so setting one option changes only those that
+//! depend on it.
 
 pub mod tables;
 
@@ -27,7 +28,7 @@ use crate::config::{
 use crate::faults::planned;
 use crate::system::{Choice, Condition, Description};
 
-/// The options that [`drawn`] sets, and those whose default depends on these, by their names on the command line.
+/// Command-line names of the options that [`drawn`] sets, and of those whose defaults depend on them.
 pub const DRAWN: &[&str] = &[
     "nodes",
     "time-limit",
@@ -49,27 +50,30 @@ pub const DRAWN: &[&str] = &[
     "option",
 ];
 
-/// So many seeds, from a multiple of this number on, share the values of most options among them.
+/// Most options are stratified over aligned blocks of this many consecutive seeds.
 pub const SEEDS_IN_A_BLOCK: u64 = 10;
 
-/// Kinds of faults that can drop old changes. A watch that has still to return them then fails, and the verdict is unknown.
+/// Fault kinds that can compact old revisions. A watch that has yet to deliver them then fails, and the verdict is
+/// unknown.
 const COMPACTING: [&str; 3] = ["all", "application", "application-compact"];
 
-/// Kinds of faults that need a second family. The first two drop only packets with data: machines with network faults have the module for that.
+/// Fault kinds that need a second family. The first two drop only data packets, which needs a kernel module that comes
+/// with support for network faults.
 const ALSO_NEEDED: [(&str, Family); 3] = [
     ("partition-inbound-data", Family::Network),
     ("membership-partitioned", Family::Network),
     ("disk-error-power-cut", Family::PowerCut),
 ];
 
-/// The given options, and what `seed` draws for those that are missing. `missing` are the families of faults that the testbed does not support.
+/// Returns `given` with its unset options randomized from `seed`. `missing` lists the fault families that the testbed
+/// does not support.
 pub fn drawn(given: TestOptions, seed: Seed, description: &Description, missing: &[Family]) -> TestOptions {
     let swarm = Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, missing };
     let drawn = swarm.options();
     given.or(drawn)
 }
 
-/// The options that were drawn and not given, as flags of `labrys test`. Those that every run without options has are left out.
+/// Formats the randomized options as flags of `labrys test`, omitting those that are the same in every default run.
 pub fn in_words(given: &TestOptions, config: &TestConfig) -> String {
     let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
     let is_usual = config.consistency == Level::default().name();
@@ -94,7 +98,8 @@ pub fn in_words(given: &TestOptions, config: &TestConfig) -> String {
     drawn.map(|(name, _, value)| format!("--{name} {value}")).collect::<Vec<_>>().join(" ")
 }
 
-/// The workloads, and the families of faults, that seeds can draw and that none of `runs` has: one phrase for each of the two, unless it is given or complete.
+/// Lists the workloads and the fault families that could have been chosen but occur in none of `runs`. Returns at most
+/// one phrase for each, and none for an option that the user set.
 pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Description) -> Vec<String> {
     let workloads = description.workloads.iter().filter(|name| {
         given.workload.is_none() && weight_of(name) > 0 && runs.iter().all(|run| run.workload != **name)
@@ -110,18 +115,18 @@ pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Descrip
     lists.map(|(what, names)| format!("{what} {}", names.join(", "))).collect()
 }
 
-/// The share of a workload in the runs.
+/// Returns a workload's relative weight.
 fn weight_of(workload: &str) -> u32 {
     labrys_workloads::entry(workload).map_or(1, |entry| entry.weight)
 }
 
-/// Whether the user has chosen a value for the option of the system that `option` (`NAME=VALUE`) names.
+/// Returns whether the user set the system option named in `option` (`NAME=VALUE`).
 fn is_given(given: &TestOptions, option: &str) -> bool {
     let name = |option: &str| option.split('=').next().unwrap_or_default().to_owned();
     given.option.iter().flatten().any(|other| name(other) == name(option))
 }
 
-/// The name of a liveness check in `unless` of a description.
+/// Returns the name of a liveness check in a description's `unless`.
 fn liveness_check(inbound_cut: InboundCut) -> &'static str {
     match inbound_cut {
         InboundCut::None => "",
@@ -131,7 +136,7 @@ fn liveness_check(inbound_cut: InboundCut) -> &'static str {
     }
 }
 
-/// One of the choices, with a chance in proportion to its weight.
+/// Picks a choice with probability proportional to its weight.
 fn weighted<T: Copy>(choices: &[(u32, T)], rng: &mut Rng) -> T {
     match choices.choose_weighted(rng, |(weight, _)| *weight) {
         Ok((_, choice)) => *choice,
@@ -139,8 +144,8 @@ fn weighted<T: Copy>(choices: &[(u32, T)], rng: &mut Rng) -> T {
     }
 }
 
-/// The choice for this turn. Turns that follow each other take every choice as often as its weight says, at about equal distances. `None` if all
-/// weights are 0.
+/// Weighted round robin: consecutive turns take each choice as often as its weight, evenly spaced. Returns `None` if
+/// all weights are 0.
 fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
     let of_choice = |&(weight, choice): &(u32, T)| {
         (0..weight).map(move |time| ((u64::from(time) << 32) / u64::from(weight), choice))
@@ -152,7 +157,7 @@ fn in_turn<T: Copy>(choices: &[(u32, T)], turn: u64) -> Option<T> {
 
 struct Swarm<'a> {
     seed: Seed,
-    /// The seed of the run, as a number.
+    /// The run's seed, as a number.
     turn: u64,
     given: &'a TestOptions,
     description: &'a Description,
@@ -165,7 +170,7 @@ impl<'a> Swarm<'a> {
         let (threads, keys) = self.clients(nodes);
         let workload = self.given.workload.clone().or_else(|| self.workload());
         let (option, excluded) = self.system_options();
-        // Nothing is planned beside a list of faults.
+        // Explicit faults replace planned ones.
         let is_planned = self.given.nemesis.is_none() && self.given.faults.is_none();
         let inbound_cut =
             self.given.inbound_cut.or_else(|| self.inbound_cut(nodes, &excluded).filter(|_| is_planned));
@@ -189,7 +194,7 @@ impl<'a> Swarm<'a> {
             inbound_cut,
             nemesis_interval: Some(Duration::ZERO),
             failover_time: Some(failover_time),
-            // With an interval, the user wants as many faults as that gives.
+            // An explicit interval asks for that many faults, so no budget applies.
             outage_budget: (!self.has_interval()).then_some(tables::OUTAGE_BUDGET),
             option: Some(option),
             simulation: self.is_simulated().then(|| self.simulation()),
@@ -201,10 +206,12 @@ impl<'a> Swarm<'a> {
         self.seed.fork(name).rng()
     }
 
-    /// A random number below `count`. Those of the seeds of a block are at equal distances, in a random order for each `name`: a Latin hypercube (McKay,
-    /// Beckman and Conover, Technometrics 21(2), 1979). So ten runs have each value about as often as its chance says. Independent draws would give a
-    /// value with a chance of a third to at most one of them in a tenth of the cases.
-    fn lot(&self, name: &str, count: u64) -> u64 {
+    /// Returns a random number below `count`, stratified over the seeds of a block in a random order for each `name`:
+    /// Latin hypercube sampling (McKay, Beckman and Conover, Technometrics 21(2), 1979).
+    ///
+    /// Ten runs therefore contain each value in proportion to its probability. With independent samples, a value with
+    /// probability 1/3 would occur at most once in 10% of blocks.
+    fn stratified(&self, name: &str, count: u64) -> u64 {
         let rng = &mut Seed(self.turn / SEEDS_IN_A_BLOCK).fork("swarm block").fork(name).rng();
         let mut places: Vec<u64> = (0..SEEDS_IN_A_BLOCK).collect();
         places.shuffle(rng);
@@ -215,7 +222,7 @@ impl<'a> Swarm<'a> {
     fn pick<T: Copy>(&self, name: &str, choices: &[(u32, T)]) -> T {
         let each = |&(weight, choice): &(u32, T)| std::iter::repeat_n(choice, weight as usize);
         let tickets: Vec<T> = choices.iter().flat_map(each).collect();
-        tickets[self.lot(name, tickets.len() as u64) as usize]
+        tickets[self.stratified(name, tickets.len() as u64) as usize]
     }
 
     fn testbed(&self) -> &str {
@@ -226,21 +233,21 @@ impl<'a> Swarm<'a> {
         self.testbed() == SIMULATOR
     }
 
-    /// Whether the user has set an interval, for all kinds of faults or for one.
+    /// Returns whether the user set an interval, for all fault kinds or for one.
     fn has_interval(&self) -> bool {
         let mut kinds = self.given.nemesis.iter().flatten();
         self.given.nemesis_interval.is_some_and(|interval| !interval.is_zero())
             || kinds.any(|kind| kind.contains('='))
     }
 
-    /// One for each machine, if there is a list of them.
+    /// Returns the cluster size: one node per machine if there is an inventory.
     fn nodes(&self) -> usize {
         let machines = self.given.hosts.as_ref().map(|hosts| hosts.machines.len());
         let machines = machines.filter(|count| *count > 0);
         self.given.nodes.or(machines).unwrap_or_else(|| self.pick("nodes", tables::NODES))
     }
 
-    /// Numbers of client threads and of keys.
+    /// Returns the numbers of client threads and keys.
     fn clients(&self, nodes: usize) -> (usize, usize) {
         let keys = self.given.key_count.unwrap_or_else(|| self.pick("key-count", tables::KEYS));
         let per_key = nodes * self.pick("threads-per-key", tables::THREADS_PER_KEY_AND_NODE);
@@ -251,8 +258,8 @@ impl<'a> Swarm<'a> {
         (threads, keys.min(threads))
     }
 
-    /// One of those that the system offers. Seeds that follow each other take them in turn: most bugs show with one workload only, and ten
-    /// independent draws would leave out a given one of these in a third of the cases.
+    /// Picks a workload by round robin over consecutive seeds. Most bugs show under only one workload, and ten
+    /// independent samples would miss a given one a third of the time.
     fn workload(&self) -> Option<String> {
         let may_compact = self.may_compact() && self.description.workloads.len() > 1;
         let names = self.description.workloads.iter().filter(|name| *name != watch::NAME || !may_compact);
@@ -260,14 +267,14 @@ impl<'a> Swarm<'a> {
         in_turn(&choices, self.turn).or(choices.first().map(|(_, name)| *name)).cloned()
     }
 
-    /// Whether the faults that the user has chosen can drop old changes.
+    /// Returns whether the user's faults can compact old revisions.
     fn may_compact(&self) -> bool {
-        let planned = self.given.nemesis.iter().flatten().any(|entry| COMPACTING.contains(&what(entry)));
+        let planned = self.given.nemesis.iter().flatten().any(|entry| COMPACTING.contains(&kind_name(entry)));
         let listed = self.given.faults.iter().any(|faults| faults.families().contains(&Family::Application));
         !self.is_simulated() && (planned || listed)
     }
 
-    /// One of those that the system offers for transactions, or for sessions.
+    /// Picks one of the system's isolation levels or session guarantees, if the workload has any.
     fn consistency(&self, workload: Option<&str>) -> Option<String> {
         let workload = labrys_workloads::entry(workload?).ok()?;
         let has_levels = DataModel::named(workload.model).is_some() || workload.name == sessions::NAME;
@@ -277,14 +284,15 @@ impl<'a> Swarm<'a> {
         levels.choose(&mut self.rng("consistency")).map(|level| (*level).clone())
     }
 
-    /// With the options that are given, and those that were drawn.
+    /// Returns the failover time under the given and the randomized system options.
     fn failover_time(&self, drawn: &[String]) -> Duration {
         let options = [self.given.option.clone().unwrap_or_default(), drawn.to_vec()].concat();
         let described = || self.description.failover(&options).unwrap_or(tables::FAILOVER_TIME);
         self.given.failover_time.unwrap_or_else(described)
     }
 
-    /// Long enough for some failovers. The same with a list of faults: it may be the schedule of a default run.
+    /// Returns a time limit that allows several failovers. It also applies to explicit faults, which may be the
+    /// schedule of a default run.
     fn time_limit(&self, failover_time: Duration) -> Option<Duration> {
         let has_list = self.given.faults.as_ref().is_some_and(|faults| !faults.families().is_empty());
         let plans_no_faults =
@@ -300,7 +308,7 @@ impl<'a> Swarm<'a> {
         failover_time.saturating_mul(times).clamp(shortest, longest)
     }
 
-    /// One of the liveness checks that the system passes with its options.
+    /// Picks a liveness check that the system should pass with its options.
     fn inbound_cut(&self, nodes: usize, excluded: &BTreeSet<&str>) -> Option<InboundCut> {
         let is_possible =
             self.description.tolerates_inbound_cuts && nodes > 2 && self.has_family(Family::Network);
@@ -317,12 +325,12 @@ impl<'a> Swarm<'a> {
         SimulationOptions { log_write_us, short_log, ..SimulationOptions::default() }
     }
 
-    /// Kinds of faults from some random families.
+    /// Picks fault kinds from a random subset of the families.
     fn nemesis(&self, nodes: usize, workload: Option<&str>, mut excluded: BTreeSet<&str>) -> Vec<String> {
         if workload == Some(watch::NAME) {
             excluded.extend(COMPACTING);
         }
-        let is_possible = |name: &str| self.has_kind(name, nodes) && !excluded.contains(what(name));
+        let is_possible = |name: &str| self.has_kind(name, nodes) && !excluded.contains(kind_name(name));
         let has_leases = workload == Some(lease::NAME);
         if has_leases
             && self.given.require_effect.is_none()
@@ -331,12 +339,12 @@ impl<'a> Swarm<'a> {
         {
             return tables::KINDS_FOR_LEASES.iter().map(|name| (*name).to_owned()).collect();
         }
-        // After a clock fault, nothing can be said of how long a lease, or a lock, has lasted.
+        // After a clock fault, the lifetime of a lease or lock cannot be checked.
         let needs_clocks = has_leases || workload == Some(lock::NAME);
         let mut offered = Vec::new();
         for &(family, percent, kinds) in tables::KINDS {
             let is_useful = !(needs_clocks && family == Family::Clock) || self.is_required(family);
-            let is_drawn = self.lot(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
+            let is_drawn = self.stratified(&format!("with {}", kinds[0].1), 100) < u64::from(percent);
             let mut kinds = kinds.to_vec();
             kinds.retain(|(_, name)| is_useful && self.has_family(family) && is_possible(name));
             let is_chosen = self.is_required(family) || is_drawn;
@@ -365,7 +373,7 @@ impl<'a> Swarm<'a> {
         is_supported && is_tolerated && !self.missing.contains(&family)
     }
 
-    /// Whether there can be such a fault on this testbed, in a cluster of this size.
+    /// Returns whether this fault kind is possible on this testbed with this many nodes.
     fn has_kind(&self, name: &str, nodes: usize) -> bool {
         let Ok(kind) = name.parse::<FaultKind>() else { return false };
         let is_supported = match self.testbed() {
@@ -393,27 +401,27 @@ impl<'a> Swarm<'a> {
         chosen
     }
 
-    /// What the user has chosen for the run, by the names that `unless` in a description has.
-    fn contents(&self) -> BTreeSet<&str> {
+    /// Returns the features that the user chose, by their names in a description's `unless`.
+    fn features(&self) -> BTreeSet<&str> {
         let mut names: BTreeSet<&str> =
-            self.given.nemesis.iter().flatten().map(|entry| what(entry)).collect();
+            self.given.nemesis.iter().flatten().map(|entry| kind_name(entry)).collect();
         if names.contains("all") {
             names.extend(tolerated().map(|name| -> &str { name }));
         }
-        // A clock under the library jumps a little whenever its rate changes.
+        // Under libfaketime, the clock jumps slightly whenever its rate changes.
         names.extend((self.given.clock_by == Some(ClockBy::Libfaketime)).then_some("clock-jump"));
         names.extend(self.given.inbound_cut.map(liveness_check));
         names.insert(self.testbed());
         names
     }
 
-    /// Options of the system, one value for each that says from which ones to draw. And what the run must not have because of these options, or
-    /// those that the user has chosen.
+    /// Picks a value for each system option that has a `draw` list. Also returns the features that these values, or the
+    /// user's, exclude.
     fn system_options(&self) -> (Vec<String>, BTreeSet<&'a str>) {
-        let (given, run) = (self.given.option.clone().unwrap_or_default(), self.contents());
+        let (given, run) = (self.given.option.clone().unwrap_or_default(), self.features());
         let is_possible = |option: &String| given.contains(option) || !is_given(self.given, option);
-        let is_right = |choice: &&Choice| {
-            // What a list of faults has is not known here.
+        let is_allowed = |choice: &&Choice| {
+            // The contents of an explicit fault list are not inspected here.
             let is_known = self.given.faults.is_none() || choice.unless.is_empty();
             is_known
                 && !choice.unless.iter().any(|name| run.contains(name.as_str()))
@@ -421,11 +429,11 @@ impl<'a> Swarm<'a> {
         };
         let (mut needed, mut drawn, mut excluded) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (name, option) in &self.description.options {
-            let choices: Vec<&Choice> = option.draw.iter().filter(is_right).collect();
-            // Nodes that run already have their options.
+            let choices: Vec<&Choice> = option.draw.iter().filter(is_allowed).collect();
+            // An attached cluster is already configured.
             let is_free = !is_given(self.given, name) && self.testbed() != ATTACHED;
-            let lot = self.lot(&format!("option {name}"), choices.len() as u64);
-            let chosen = choices.get(lot as usize).copied().filter(|_| is_free);
+            let index = self.stratified(&format!("option {name}"), choices.len() as u64);
+            let chosen = choices.get(index as usize).copied().filter(|_| is_free);
             let of_user =
                 option.draw.iter().filter(|choice| given.contains(&format!("{name}={}", choice.value)));
             excluded.extend(of_user.chain(chosen).flat_map(|choice| &choice.unless).map(String::as_str));
@@ -438,8 +446,8 @@ impl<'a> Swarm<'a> {
     }
 }
 
-/// What happens in a fault of this name, without its target and its interval.
-fn what(name: &str) -> &str {
+/// Strips the target and the interval from a fault kind.
+fn kind_name(name: &str) -> &str {
     name.split([':', '=']).next().unwrap_or_default()
 }
 

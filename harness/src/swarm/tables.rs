@@ -1,6 +1,6 @@
-//! The numbers behind the options that a seed draws. To tune the defaults, change these tables, and nothing else.
+//! The probabilities behind randomized options. To tune the defaults, change only these tables.
 //!
-//! In a table of pairs, the first number is a weight: the chance of a row is in proportion to it.
+//! In a table of pairs, the first number is the row's relative weight.
 
 use std::time::Duration;
 
@@ -8,45 +8,45 @@ use labrys_nemesis::Family;
 
 use crate::config::InboundCut;
 
-/// Numbers of nodes. With seven, faults take so long on a small machine that half of a plan is left out.
+/// Cluster sizes. With seven nodes, faults are so slow on a small machine that half of a plan is skipped.
 pub const NODES: &[(u32, usize)] = &[(1, 3), (1, 5)];
 
-/// Numbers of keys in use at the same time. Few, so that many clients meet on each.
+/// Numbers of concurrently used keys. They are small, to create contention.
 pub const KEYS: &[(u32, usize)] = &[(1, 1), (4, 2), (3, 5)];
 
-/// Numbers of client threads for each key and node. Half of the threads of a key only read: with two, each node answers reads of each key, so that
-/// a node that is behind is noticed.
+/// Client threads per key and node. Half of a key's threads only read, so with two, every node serves reads of every
+/// key and a stale node is noticed.
 pub const THREADS_PER_KEY_AND_NODE: &[(u32, usize)] = &[(4, 2), (1, 4)];
 
 /// Numbers of operations on a key before a new key replaces it.
 pub const OPS_PER_KEY: &[(u32, u64)] = &[(1, 50), (2, 200), (1, 500)];
 
-/// The same for the workload `lease`: enough for the whole life of a lease. Else it would be left before it ends.
+/// Operations per key for the `lease` workload: enough to observe a lease until it expires.
 pub const OPS_PER_LEASE: u64 = 2_000;
 
-/// Whether each write has a value of its own. With few values, writes without an outcome soon explain whatever is read.
+/// Whether every write has a unique value. With few values, indeterminate writes soon explain any read.
 pub const UNIQUE_VALUES: &[(u32, bool)] = &[(3, true), (1, false)];
 
-/// Operations per second, all clients together, on real nodes. Many bugs show only to an operation within a millisecond of another one.
+/// Total operations per second on real nodes. Many bugs need two operations within a millisecond of each other.
 pub const RATES: &[(u32, f64)] = &[(1, 100.0), (1, 300.0), (8, 1000.0)];
 
-/// The same in the simulator, where each operation costs computing time.
+/// Total operations per second in the simulator, where each operation costs CPU time.
 pub const RATES_SIMULATED: &[(u32, f64)] = &[(4, 50.0), (4, 100.0), (1, 200.0)];
 
-/// How long a client waits for an answer, in times that the system takes to choose a new leader.
+/// Operation timeouts, in multiples of the failover time.
 pub const OPERATION_TIMEOUTS: &[(u32, u32)] = &[(3, 1), (2, 3), (1, 10)];
 
-/// Shortest and longest time that a client waits for an answer.
+/// Minimum and maximum operation timeout.
 pub const OPERATION_TIMEOUT_BOUNDS: (Duration, Duration) =
     (Duration::from_millis(200), Duration::from_secs(5));
 
-/// The time that a system takes to choose a new leader, if its description does not say it.
+/// The failover time of a system whose description does not state one.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
-/// How long a run with faults lasts, in times that the system takes to choose a new leader. With ten, most runs of Redis had no failover.
+/// The duration of a run with faults, in multiples of the failover time. With ten, most Redis runs had no failover.
 pub const TIME_LIMIT: u32 = 30;
 
-/// Shortest and longest duration of such a run.
+/// Minimum and maximum duration of such a run.
 pub const TIME_LIMIT_BOUNDS: (Duration, Duration) =
     (crate::config::USUAL_TIME_LIMIT, Duration::from_secs(180));
 
@@ -56,27 +56,29 @@ pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];
 /// Largest share of the time, in percent, in which faults may leave the cluster without a majority or a leader.
 pub const OUTAGE_BUDGET: u8 = 30;
 
-/// Liveness checks. A system passes that of the leader with fewer of its options, so it is possible less often. That of a removed
-/// node is mostly for options that allow no other.
+/// Liveness checks. Fewer system options pass the leader check, so it is eligible less often and weighted higher. The
+/// check of a removed node is mostly for options that allow no other.
 pub const INBOUND_CUTS: &[(u32, InboundCut)] =
     &[(12, InboundCut::Leader), (4, InboundCut::Follower), (1, InboundCut::Removed)];
 
-/// Kinds of faults in most runs of the workload `lease`. They leave a leader with an old view of the leases, and let the clients renew them
-/// elsewhere. With more kinds, a lease that ends early showed less often in the simulator.
+/// Fault kinds for most `lease` runs. They leave a leader with a stale view of the leases while clients renew them
+/// elsewhere. With more kinds, the simulator found early expiry less often.
 pub const KINDS_FOR_LEASES: &[&str] = &["pause:leader", "partition:leader"];
 
-/// Whether a run of the workload `lease` has just these.
+/// Whether a `lease` run uses only [`KINDS_FOR_LEASES`].
 pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
 
-/// Families of faults that every system must tolerate. Descriptions name further ones.
+/// Fault families that every system must tolerate. A description can add more.
 pub const FOR_EVERY_SYSTEM: &[Family] = &[Family::Partition, Family::Pause, Family::Kill, Family::Network];
 
-/// Each family with its chance in percent to be in a run, and its kinds. The sequences that find most have rows of their own, to be in most runs:
-/// they hide little, as they never overlap with each other. Commands to nodes hold the nemesis up, and limits on processors find little.
+/// Rows of a family, the row's probability in percent of being in a run, and its weighted kinds.
 ///
-/// All are kinds that a correct system tolerates; `unless` in descriptions has the exceptions. Clocks that jump by hours
-/// are not among them: a system may then have forgotten a client, and execute its request again. Nor are flipped bits: a snapshot that only the
-/// leader has may be lost, and with it the node that needs it.
+/// The most productive sequences have their own rows, so that most runs include them; they never overlap, so they mask
+/// little. Application commands delay the nemesis and CPU limits find little, so both are rare.
+///
+/// A correct system tolerates all these kinds, except as stated by `unless` in its description. Clock jumps of hours
+/// are excluded, because a system may forget a client and execute its request again. So are bit flips, which may
+/// destroy a snapshot that only the leader has, stranding the node that needs it.
 pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
     (
         Family::Partition,
@@ -140,9 +142,9 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
     (Family::Resource, 20, &[(1, "resource-processor")]),
 ];
 
-/// In the simulator: whether the store keeps only the last entries of its log. Sizes that are drawn one by one are seldom all small, and then hardly
-/// any node receives a snapshot while its own log has entries that differ.
+/// Simulator: whether the store keeps only the tail of its log. Independently chosen sizes are rarely all small, so
+/// without this a node would hardly ever receive a snapshot while it has conflicting entries.
 pub const SHORT_LOG: &[(u32, bool)] = &[(2, false), (1, true)];
 
-/// In the simulator: shortest and longest duration of a write to the log with its sync, in microseconds.
+/// Simulator: minimum and maximum duration of a log write including its sync, in microseconds.
 pub const LOG_WRITES_US: &[(u32, (u64, u64))] = &[(3, (300, 3_000)), (1, (2_000, 5_000))];

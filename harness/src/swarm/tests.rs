@@ -35,13 +35,13 @@ fn resolved(text: &str, seed: u64) -> TestConfig {
     config.unwrap_or_else(|error| panic!("{text}, seed {seed}: {error}"))
 }
 
-/// The values that occur in runs with the seeds 0 to 199.
+/// Returns the values that occur with seeds 0 to 199.
 fn seen<T: Ord>(text: &str, value: impl Fn(&TestConfig) -> Vec<T>) -> BTreeSet<T> {
     (0..200).flat_map(|seed| value(&resolved(text, seed))).collect()
 }
 
 #[test]
-fn a_seed_always_draws_the_same_and_another_one_something_else() {
+fn options_are_a_function_of_the_seed() {
     let all: BTreeSet<String> = (0..50).map(|seed| resolved("seed = 1", seed).to_toml()).collect();
     assert!(all.len() > 45, "{}", all.len());
     for seed in 0..50 {
@@ -50,7 +50,7 @@ fn a_seed_always_draws_the_same_and_another_one_something_else() {
 }
 
 #[test]
-fn what_no_run_has_drawn_is_named_unless_it_is_given() {
+fn uncovered_workloads_and_faults_are_listed() {
     let description = Description::parse(SYSTEM, Path::new("system.toml")).expect("a description");
     let one = [resolved("workload = 'lease'\nnemesis = ['kill', 'clock', 'disk', 'pause-partitioned']", 1)];
     let expected =
@@ -90,7 +90,7 @@ fn every_row_of_every_table_is_drawn() {
 #[test]
 fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
     let main = ["register", "list-append", "lease", "lock", "watch"];
-    // The distances depend on the order. This is that of the default system.
+    // The spacing depends on the order. This is the default system's.
     let offered = "'list-append', 'rw-register', 'lease', 'lock', 'watch', 'set', 'counter', 'bank']";
     let description =
         Description::parse(&SYSTEM.replace("'lease', 'watch']", offered), Path::new("system.toml"));
@@ -106,7 +106,7 @@ fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
 }
 
 #[test]
-fn the_seeds_of_a_block_have_each_value_as_often_as_its_weight_says_and_other_blocks_other_pairs() {
+fn values_are_stratified_within_a_block() {
     let mut pairs = BTreeSet::new();
     for first in (0..300).step_by(10) {
         let runs: Vec<TestConfig> = (first..first + 10).map(|seed| resolved("", seed)).collect();
@@ -130,7 +130,7 @@ fn every_kind_in_the_table_is_one_of_its_family() {
 }
 
 #[test]
-fn what_the_user_sets_stays_and_changes_no_other_option() {
+fn given_options_are_kept_and_do_not_affect_others() {
     let text = "nodes = 4\nkey-count = 8\noption = ['quorum=maybe']\nnemesis = ['kill=3s']\nrate = 7.0";
     for seed in 0..100 {
         let (free, fixed) = (resolved("", seed), resolved(text, seed));
@@ -147,26 +147,26 @@ fn what_the_user_sets_stays_and_changes_no_other_option() {
     assert!(few.threads() == 2 && few.key_count <= 2);
 }
 
-fn contents(config: &TestConfig) -> BTreeSet<&str> {
-    config.nemesis.iter().map(|kind| what(kind)).chain([liveness_check(config.inbound_cut)]).collect()
+fn features(config: &TestConfig) -> BTreeSet<&str> {
+    config.nemesis.iter().map(|kind| kind_name(kind)).chain([liveness_check(config.inbound_cut)]).collect()
 }
 
 #[test]
-fn no_option_of_the_system_meets_a_fault_that_it_does_not_tolerate() {
+fn system_options_are_never_combined_with_faults_they_exclude() {
     let has = |config: &TestConfig, name: &str| config.option.iter().any(|option| option == name);
     for (text, seed) in (0..200).flat_map(|seed| [("", seed), ("testbed = 'sim'", seed)]) {
         let config = resolved(text, seed);
-        let run = contents(&config);
+        let run = features(&config);
         assert!(!has(&config, "reads=lease") || !run.contains("clock-jump"), "{config:?}");
         assert!(!has(&config, "quorum=false") || !run.contains("inbound-cut-leader"), "{config:?}");
         assert_eq!(has(&config, "reads=lease"), has(&config, "drift=9"));
         assert!(!has(&config, "reads=lease") || has(&config, "quorum=true"), "{config:?}");
         assert!(has(&config, "quorum=true") != has(&config, "quorum=false"), "{config:?}");
     }
-    // The other way round: the user has chosen the option, and the seed leaves the faults out.
+    // Conversely, an option that the user set excludes the faults.
     for seed in 0..200 {
         let config = resolved("testbed = 'sim'\noption = ['reads=lease']", seed);
-        let run = contents(&config);
+        let run = features(&config);
         assert!(!run.contains("clock-jump") && !run.contains("inbound-cut-leader"), "{config:?}");
     }
     for (text, option) in [
@@ -179,7 +179,7 @@ fn no_option_of_the_system_meets_a_fault_that_it_does_not_tolerate() {
 }
 
 #[test]
-fn a_value_of_the_system_can_be_left_to_some_testbeds() {
+fn an_option_value_can_be_restricted_to_some_testbeds() {
     let text = format!(
         "{SYSTEM}\n[options.timeout]\nhelp = 'x'\ndraw = ['9', {{ value = '1', unless = ['netns', 'ssh'] }}]"
     );
@@ -194,17 +194,17 @@ fn a_value_of_the_system_can_be_left_to_some_testbeds() {
 }
 
 #[test]
-fn a_watch_is_not_drawn_together_with_faults_that_drop_old_changes() {
+fn watches_are_not_combined_with_compaction() {
     for seed in 0..200 {
         let config = resolved("", seed);
-        let drops_changes = config.nemesis.iter().any(|kind| COMPACTING.contains(&what(kind)));
+        let drops_changes = config.nemesis.iter().any(|kind| COMPACTING.contains(&kind_name(kind)));
         assert!(config.workload != "watch" || !drops_changes, "{config:?}");
         assert_ne!(resolved("nemesis = ['application']", seed).workload, "watch");
     }
 }
 
 #[test]
-fn leases_and_locks_meet_clock_faults_only_if_the_user_requires_them() {
+fn leases_and_locks_get_clock_faults_only_if_required() {
     assert!(!seen("workload = 'lock'", families).contains(&Family::Clock));
     let drawn = seen("workload = 'lease'", families);
     assert!(drawn.contains(&Family::Kill) && !drawn.contains(&Family::Clock), "{drawn:?}");
@@ -228,7 +228,7 @@ fn transactions_draw_an_isolation_level_and_sessions_a_guarantee() {
 }
 
 #[test]
-fn a_testbed_gets_only_what_it_supports() {
+fn only_supported_faults_are_chosen() {
     let machines = "testbed = 'ssh'\nhosts = { hosts = [{ name = 'a', address = '10.0.0.1' }, { name = 'b', address = '10.0.0.2' }] }";
     assert_eq!(seen(machines, |config| vec![config.nodes]), BTreeSet::from([2]));
     seen("nodes = 1", |config| config.nemesis.clone());
@@ -241,8 +241,11 @@ fn a_testbed_gets_only_what_it_supports() {
     assert!({ kinds }.all(|kind| !kind.starts_with("disk") && !kind.starts_with("power-cut")));
     for seed in 0..200 {
         let options = drawn(TestOptions::default(), Seed(seed), &description, &[Family::Network]);
-        let drops_data =
-            options.nemesis.iter().flatten().any(|kind| ALSO_NEEDED.contains(&(what(kind), Family::Network)));
+        let drops_data = options
+            .nemesis
+            .iter()
+            .flatten()
+            .any(|kind| ALSO_NEEDED.contains(&(kind_name(kind), Family::Network)));
         assert!(!drops_data && options.inbound_cut.is_none(), "{options:?}");
         let options = drawn(TestOptions::default(), Seed(seed), &description, &[Family::PowerCut]);
         assert!(options.nemesis.iter().flatten().all(|kind| !kind.contains("power-cut")), "{options:?}");
@@ -250,7 +253,7 @@ fn a_testbed_gets_only_what_it_supports() {
 }
 
 #[test]
-fn what_was_drawn_is_printed_as_flags_without_what_was_given() {
+fn only_randomized_options_are_printed_as_flags() {
     let options = given("nodes = 3\nnemesis = ['kill']\noption = ['quorum=true']");
     let config = of(&options, 5).resolve(Seed(5)).expect("valid");
     let words = in_words(&options, &config);

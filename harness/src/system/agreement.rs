@@ -1,39 +1,41 @@
-//! Whether the nodes' answers make a cluster: pure questions about one round of statuses.
+//! Decides from one round of node statuses whether the cluster is ready or has recovered. No I/O.
 
 use std::collections::BTreeSet;
 
 use super::{NodeStatus, Readiness};
 
-/// Clients can be let in: every node answers (or one that never started would go unnoticed), one of them leads and has
-/// committed something in its log, and a majority knows it as the leader of its term.
+/// The cluster is ready for clients when every node responds, the leader has committed an entry, and a majority
+/// recognizes it in its term. Requiring every node catches one that never started.
 pub(super) fn is_ready(answers: &[Result<NodeStatus, String>]) -> Readiness {
     let statuses = all(answers)?;
     let leader = newest_leader(&statuses)?;
-    let (leading, term) = (named(&statuses, leader.member), leader.term);
-    let knowing = statuses.iter().filter(|status| knows(status, leader)).count();
-    if knowing <= statuses.len() / 2 {
-        return Err(format!("{leading} leads term {term}, but only {knowing} know it"));
+    let (leading, term) = (node_name(&statuses, leader.member), leader.term);
+    let following = statuses.iter().filter(|status| follows(status, leader)).count();
+    if following <= statuses.len() / 2 {
+        return Err(format!(
+            "{leading} is the leader of term {term}, but is recognized by only {following} of the nodes"
+        ));
     }
     if leader.committed == 0 {
-        return Err(format!("{leading} leads term {term} and has committed nothing yet"));
+        return Err(format!("{leading} is the leader of term {term}, but has committed nothing yet"));
     }
     Ok(())
 }
 
-/// The cluster is whole: every node answers, all know the same leader of the same term, and all have applied everything that
-/// the leader has committed.
+/// The cluster has recovered when every node responds, recognizes the same leader and term, and has applied everything
+/// that the leader has committed.
 ///
-/// Digests are not compared: replicas that have diverged have recovered all the same, and the checker says the rest.
-pub(super) fn is_whole(answers: &[Result<NodeStatus, String>]) -> Readiness {
+/// Digests are not compared: divergence is for the checker to report.
+pub(super) fn has_recovered(answers: &[Result<NodeStatus, String>]) -> Readiness {
     let statuses = all(answers)?;
     let leader = newest_leader(&statuses)?;
-    let leading = named(&statuses, leader.member);
+    let leading = node_name(&statuses, leader.member);
     for status in &statuses {
-        let node = named(&statuses, status.member);
-        if !knows(status, leader) {
-            let known = status.leader.map_or_else(|| "no node".to_owned(), |id| named(&statuses, id));
+        let node = node_name(&statuses, status.member);
+        if !follows(status, leader) {
+            let known = status.leader.map_or_else(|| "no node".to_owned(), |id| node_name(&statuses, id));
             return Err(format!(
-                "{node} is in term {} with {known} as leader, {leading} leads term {}",
+                "{node} is in term {} with {known} as leader, but {leading} is the leader of term {}",
                 status.term, leader.term
             ));
         }
@@ -47,28 +49,28 @@ pub(super) fn is_whole(answers: &[Result<NodeStatus, String>]) -> Readiness {
     Ok(())
 }
 
-/// The statuses, if every node answered and each is another.
+/// Returns the statuses if every node responded with a distinct member ID.
 fn all(answers: &[Result<NodeStatus, String>]) -> Result<Vec<&NodeStatus>, String> {
     let statuses: Vec<&NodeStatus> = answers.iter().map(Result::as_ref).collect::<Result<_, _>>()?;
     let ids: BTreeSet<u64> = statuses.iter().map(|status| status.member).collect();
     match ids.len() == statuses.len() {
         true => Ok(statuses),
-        false => Err("two nodes say that they are the same".to_owned()),
+        false => Err("two nodes report the same member ID".to_owned()),
     }
 }
 
-/// An older one may not have heard yet that it leads no more.
+/// Returns the leader with the highest term. A deposed leader may not have noticed yet.
 fn newest_leader<'a>(statuses: &[&'a NodeStatus]) -> Result<&'a NodeStatus, String> {
     let leaders = statuses.iter().copied().filter(|status| status.leads());
-    leaders.max_by_key(|status| status.term).ok_or_else(|| "no node leads".to_owned())
+    leaders.max_by_key(|status| status.term).ok_or_else(|| "no node is the leader".to_owned())
 }
 
-fn knows(status: &NodeStatus, leader: &NodeStatus) -> bool {
+fn follows(status: &NodeStatus, leader: &NodeStatus) -> bool {
     status.leader == Some(leader.member) && status.term == leader.term
 }
 
-/// The name of the node whose process is this member: a node that was removed comes back as another one.
-fn named(statuses: &[&NodeStatus], member: u64) -> String {
+/// Returns the name of the node with this member ID. IDs are not positions: a removed node rejoins with a new one.
+fn node_name(statuses: &[&NodeStatus], member: u64) -> String {
     let position = statuses.iter().position(|status| status.member == member);
     position.map_or_else(|| format!("member {member}"), |position| format!("n{}", position + 1))
 }
@@ -93,16 +95,16 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_ready_when_a_majority_knows_a_leader_that_has_committed() {
-        let knowing = [status(1, 2, Some(1), 1), status(2, 2, Some(1), 0), status(3, 1, None, 0)];
-        assert_eq!(is_ready(&knowing), Ok(()));
+    fn ready_needs_a_majority_and_a_commit() {
+        let following = [status(1, 2, Some(1), 1), status(2, 2, Some(1), 0), status(3, 1, None, 0)];
+        assert_eq!(is_ready(&following), Ok(()));
 
         let alone = [status(1, 2, Some(1), 1), status(2, 1, None, 0), status(3, 1, None, 0)];
-        assert!(reason(is_ready(&alone)).contains("only 1 know it"));
+        assert!(reason(is_ready(&alone)).contains("by only 1 of the nodes"));
         let nothing = [status(1, 2, Some(1), 0), status(2, 2, Some(1), 0), status(3, 2, Some(1), 0)];
         assert!(reason(is_ready(&nothing)).contains("committed nothing"));
         let no_leader = [status(1, 2, None, 1), status(2, 2, None, 1), status(3, 2, None, 1)];
-        assert_eq!(reason(is_ready(&no_leader)), "no node leads");
+        assert_eq!(reason(is_ready(&no_leader)), "no node is the leader");
         let silent = [status(1, 2, Some(1), 1), status(2, 2, Some(1), 1), Err("refused".to_owned())];
         assert_eq!(reason(is_ready(&silent)), "refused");
         let twice = [status(1, 2, Some(1), 1), status(1, 2, Some(1), 1), status(2, 2, Some(1), 1)];
@@ -110,13 +112,16 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_has_recovered_when_all_know_the_leader_and_have_applied_what_it_committed() {
+    fn recovered_needs_every_node_to_have_caught_up() {
         let whole = [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 9)];
-        assert_eq!(is_whole(&whole), Ok(()));
+        assert_eq!(has_recovered(&whole), Ok(()));
 
         let lagging = [status(1, 2, Some(1), 9), status(2, 2, Some(1), 9), status(3, 2, Some(1), 8)];
-        assert!(reason(is_whole(&lagging)).contains("n3 has applied 8 of the 9"));
+        assert!(reason(has_recovered(&lagging)).contains("n3 has applied 8 of the 9"));
         let old_leader = [status(1, 2, Some(1), 9), status(2, 3, Some(2), 9), status(3, 3, Some(2), 9)];
-        assert!(reason(is_whole(&old_leader)).contains("n1 is in term 2 with n1 as leader, n2 leads term 3"));
+        assert!(
+            reason(has_recovered(&old_leader))
+                .contains("n1 is in term 2 with n1 as leader, but n2 is the leader of term 3")
+        );
     }
 }

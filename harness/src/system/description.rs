@@ -1,4 +1,4 @@
-//! [`Description`]: all that the harness must know of a system, as a file says it (`system.toml`). `docs/systems.md` is the page for authors.
+//! [`Description`]: the contents of a `system.toml`. `docs/systems.md` is the guide for authors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -10,20 +10,20 @@ use labrys_nemesis::{Commands, Family};
 use serde::Deserialize;
 
 use super::node::all_options;
-use super::variables::{OF_OPERATIONS, Variables};
+use super::variables::{OPERATION_VARIABLES, Variables};
 use crate::config::{ConfigError, TestOptions, WORKLOADS};
 
-/// A system under test. In command lines and files, `{name}` stands for a variable; see [`Variables`].
+/// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Description {
-    /// What it is, in one line.
+    /// A one-line summary.
     pub summary: String,
-    /// The command that installs its programs, for messages.
+    /// The command that installs its programs, shown in error messages.
     pub install: Option<String>,
-    /// The command of a node: the system's own process, not a shell that starts it, because signals go to it.
+    /// The command that starts a node. Signals go to this process, so it must not be a wrapper shell.
     pub start: Vec<String>,
-    /// Further programs that must be installed.
+    /// Other programs that must be installed.
     #[serde(default)]
     pub needs: Vec<String>,
     /// Directories with programs that are not in `PATH`.
@@ -34,20 +34,20 @@ pub struct Description {
     /// Whether the node's program is copied to other machines. Otherwise it must be installed there.
     #[serde(default)]
     pub copy_program: bool,
-    /// Additions to the environment of the node.
+    /// Additional environment variables of a node.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
     /// Options and environment variables whose values must not appear in the files and output of a run.
     #[serde(default)]
     pub secrets: Vec<String>,
-    /// Where clients reach a node.
+    /// The client port.
     pub port: u16,
     /// The clients: a built-in protocol, or the command of a program.
     pub client: ClientKind,
     /// The workloads that the clients support.
     #[serde(default = "register_only")]
     pub workloads: Vec<String>,
-    /// Files that are written to the node's directory before its first start, by name.
+    /// Files to write to the node's directory before its first start, by name.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
     /// Commands on each node before its first start.
@@ -56,26 +56,27 @@ pub struct Description {
     /// Commands on the first node, once all nodes have been started and accept connections.
     #[serde(default)]
     pub form_cluster: Vec<Vec<String>>,
-    /// Whether a node is prepared and started only when the one before it accepts connections.
+    /// Whether each node is prepared and started only after the previous one is up.
     #[serde(default)]
     pub one_by_one: bool,
     /// Command on each node that succeeds when the node is ready for clients. Without it, a client must be able to read.
     pub ready: Option<Vec<String>>,
-    /// Command on each node that succeeds if the node leads. Without it, faults cannot be aimed at the leader, unless the protocol says who
-    /// leads.
+    /// Command that succeeds only on the leader. Without it, faults can target the leader only if the protocol reports
+    /// one.
     pub leads: Option<Vec<String>>,
     /// Options of the system, for `--option NAME=VALUE`.
     #[serde(default)]
     pub options: BTreeMap<String, SystemOption>,
-    /// Argument for each option that is not among `options`, with the variables `{name}` and `{value}`. Without it, there are no others.
+    /// The argument for an option that is not in `options`, with the variables `{name}` and `{value}`. Without it, such
+    /// options are rejected.
     pub other_options: Option<String>,
-    /// Variables with a text for each node, joined.
+    /// Variables that join one string per node.
     #[serde(default)]
     pub lists: BTreeMap<String, List>,
-    /// Variables with several words, for command lines.
+    /// Variables that expand to several arguments.
     #[serde(default)]
     pub words: BTreeMap<String, Vec<String>>,
-    /// Additions to the command of a node, if a run needs them.
+    /// Arguments and environment that are added when a run needs a feature.
     #[serde(default)]
     pub when: BTreeMap<Condition, Addition>,
     /// Meaning of the exit codes.
@@ -83,21 +84,23 @@ pub struct Description {
     pub exits: Exits,
     /// Commands for application and membership faults.
     pub commands: Option<toml::Value>,
-    /// About how long the system takes to choose a new leader, e.g. `2s`; may have the variables of options. Times of faults are drawn around it.
+    /// The approximate time to elect a new leader, e.g. `2s`. May contain option variables. Fault timing scales with
+    /// it.
     pub failover_time: Option<String>,
-    /// Isolation levels from which a run with transactions draws one if none is given: the clients ask the system for it, and the transactions
-    /// must satisfy it. Guarantees, for the workload `sessions`, likewise.
+    /// The isolation levels, and the guarantees for the `sessions` workload, that a run picks from by default. Clients
+    /// request the level, and the history must satisfy it.
     #[serde(default)]
     pub consistency: Vec<String>,
-    /// Families of faults that runs without `--nemesis` can have, besides those that every system has.
+    /// Fault families that default runs may use, besides those that every system must tolerate.
     #[serde(default)]
     pub faults: Vec<Family>,
-    /// Whether the other nodes make progress while one sends but receives nothing. Runs without `--nemesis` then draw `--inbound-cut`.
+    /// Whether the cluster makes progress while one node can send but not receive. Default runs then include
+    /// `--inbound-cut`.
     #[serde(default)]
     pub tolerates_inbound_cuts: bool,
-    /// How other versions of the program are installed; `NAME@VERSION` is the system with that version.
+    /// How to install other versions of the program, selected as `NAME@VERSION`.
     pub versions: Option<Versions>,
-    /// Options of `labrys test` that have other defaults for this system.
+    /// This system's defaults for the options of `labrys test`.
     #[serde(default)]
     pub defaults: TestOptions,
 }
@@ -106,28 +109,28 @@ fn register_only() -> Vec<String> {
     vec!["register".to_owned()]
 }
 
-/// How a version of the program is installed, with the variables `{version}` and `{directory}`, an empty directory for it.
+/// How to install a version of the program. The variables are `{version}` and `{directory}`, an empty target directory.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Versions {
     /// The command that installs it.
     pub install: Vec<String>,
-    /// Where the program is then.
+    /// The path of the installed program.
     pub program: String,
 }
 
-/// What clients are.
+/// The implementation of the clients.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(try_from = "toml::Value")]
 pub enum ClientKind {
-    /// Those of a protocol that Labrys speaks.
+    /// A built-in protocol.
     Protocol {
         /// The name of the protocol.
         name: String,
-        /// A table that only the protocol understands; empty if the description has none.
+        /// Protocol-specific settings. Empty if the description has none.
         settings: toml::Value,
     },
-    /// A program of the user.
+    /// The command line of a client program.
     Program(Vec<String>),
 }
 
@@ -148,7 +151,7 @@ impl TryFrom<toml::Value> for ClientKind {
                 }
             }
             line => line.try_into().map(ClientKind::Program).map_err(|_| {
-                "`client` is the name of a protocol, its name with settings, or a command (a list of words)"
+                "`client` must be the name of a protocol, its name with settings, or a command (a list of arguments)"
             }),
         }
     }
@@ -158,38 +161,38 @@ impl TryFrom<toml::Value> for ClientKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct SystemOption {
-    /// What it changes, in one line.
+    /// One line of help.
     pub help: String,
-    /// Its value, if none is given.
+    /// The default value.
     pub default: Option<String>,
-    /// The values that it can have; empty: any.
+    /// The allowed values. Empty means any.
     #[serde(default)]
     pub values: Vec<String>,
-    /// Arguments of the node, with the variables `{name}` and `{value}`, if the option has a value.
+    /// Arguments added to the start command if the option has a value, with the variables `{name}` and `{value}`.
     #[serde(default)]
     pub arguments: Vec<String>,
-    /// The values from which a run draws one if none is given. With each, a correct system must look correct.
+    /// The values that a run picks from if none is given. A correct system must pass with each of them.
     #[serde(default)]
     pub draw: Vec<Choice>,
 }
 
-/// A value that a run can have without being asked for it.
+/// A value that a run may pick for an unset option.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "WrittenChoice")]
+#[serde(from = "RawChoice")]
 pub struct Choice {
     /// The value.
     pub value: String,
-    /// Further options that it needs, `NAME=VALUE`, whatever is drawn for these.
+    /// Other options that it requires, as `NAME=VALUE`. They override randomized values.
     pub with: Vec<String>,
-    /// What a run with it must not have: kinds of faults, a liveness check (e.g.
-    /// `inbound-cut-leader`), or a testbed (`netns`, `ssh`, `sim`).
+    /// What it cannot be combined with: fault kinds, liveness checks (e.g. `inbound-cut-leader`), or testbeds (`netns`,
+    /// `ssh`, `sim`).
     pub unless: Vec<String>,
 }
 
 /// `"VALUE"`, or `{ value = "VALUE", with = ["NAME=VALUE"], unless = ["KIND"] }`.
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields, expecting = "a value, or { value = …, with = […], unless = […] }")]
-enum WrittenChoice {
+enum RawChoice {
     Value(String),
     Limited {
         value: String,
@@ -200,25 +203,25 @@ enum WrittenChoice {
     },
 }
 
-impl From<WrittenChoice> for Choice {
-    fn from(written: WrittenChoice) -> Choice {
+impl From<RawChoice> for Choice {
+    fn from(written: RawChoice) -> Choice {
         match written {
-            WrittenChoice::Value(value) => Choice { value, ..Choice::default() },
-            WrittenChoice::Limited { value, with, unless } => Choice { value, with, unless },
+            RawChoice::Value(value) => Choice { value, ..Choice::default() },
+            RawChoice::Limited { value, with, unless } => Choice { value, with, unless },
         }
     }
 }
 
-/// A text for each node.
+/// A variable that joins one string per node.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct List {
-    /// The text, with the variables of that node.
+    /// The template, expanded with each node's variables.
     pub each: String,
-    /// What stands between two.
+    /// The separator between nodes.
     #[serde(default = "comma")]
     pub separator: String,
-    /// Whether the node whose command it is for is left out.
+    /// Whether to omit the node for which the list is expanded.
     #[serde(default)]
     pub only_others: bool,
 }
@@ -227,7 +230,7 @@ fn comma() -> String {
     ",".to_owned()
 }
 
-/// What a run may need of a node.
+/// A feature that a run may need from a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Condition {
@@ -237,48 +240,48 @@ pub enum Condition {
     Libfaketime,
     /// It has failpoints.
     Failpoints,
-    /// Known bugs are enabled; the arguments come once for each `{defect}`.
+    /// Known bugs are enabled. The arguments are repeated for each `{defect}`.
     Defect,
 }
 
-/// More arguments and environment of a node.
+/// Additions to a node's start command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Addition {
-    /// Arguments.
+    /// Additional arguments.
     pub arguments: Vec<String>,
-    /// Environment.
+    /// Additional environment variables.
     pub environment: BTreeMap<String, String>,
 }
 
-/// What the exit codes of a node mean. Any other unexpected end is a crash, which makes a run invalid.
+/// The meaning of a node's exit codes. Any other unexpected exit is a crash, which makes the run invalid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Exits {
-    /// Codes of which the environment is the cause, with the reason in words.
+    /// Codes that indicate an environment problem, each with its explanation.
     pub environment: BTreeMap<String, String>,
-    /// Codes with which a node may rightly end after an error of its disk. Without them: any.
+    /// Codes with which a node may exit after a disk error. Default: any.
     pub disk: Option<Vec<i32>>,
-    /// Codes of an exit at a failpoint.
+    /// Codes with which a node exits at a failpoint.
     pub ordered: Vec<i32>,
-    /// Codes with which a node ends that was asked to (SIGTERM). Without them: any.
+    /// Codes with which a node may exit after SIGTERM. Default: any.
     pub asked: Option<Vec<i32>>,
 }
 
 impl Exits {
-    /// Why the environment is the cause of this exit code, if it is.
-    pub fn environments_fault(&self, code: i32) -> Option<&str> {
+    /// Returns the explanation if this code indicates an environment problem.
+    pub fn environment_cause(&self, code: i32) -> Option<&str> {
         self.environment.get(&code.to_string()).map(String::as_str)
     }
 
-    /// Whether a node may rightly end so after an error of its disk.
-    pub fn may_be_by_disk(&self, code: i32) -> bool {
+    /// Returns whether a node may exit with this code after a disk error.
+    pub fn allows_disk_exit(&self, code: i32) -> bool {
         self.disk.as_ref().is_none_or(|codes| codes.contains(&code))
     }
 }
 
 impl Description {
-    /// Reads the text of a `system.toml`; `path` is what errors call it.
+    /// Parses and validates a `system.toml`. `path` is used in errors.
     pub fn parse(text: &str, path: &Path) -> Result<Description, ConfigError> {
         let description: Description = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
@@ -286,12 +289,12 @@ impl Description {
         Ok(description)
     }
 
-    /// The node's program, as the command calls it.
+    /// Returns the node program as written in `start`.
     pub fn program(&self) -> &str {
         self.start.first().map_or("", String::as_str)
     }
 
-    /// Refuses an option that the system does not have, or a value that the option cannot have.
+    /// Rejects an unknown option or a disallowed value.
     pub fn check_option(&self, name: &str, value: &str) -> Result<(), String> {
         let Some(option) = self.options.get(name) else {
             return match &self.other_options {
@@ -311,7 +314,7 @@ impl Description {
         Err(format!("`{name}` cannot be `{value}`. Use {}", option.values.join(", ")))
     }
 
-    /// The workloads that the clients support: those that it names, and others that need only their operations.
+    /// Returns the listed workloads, and those that need only the same client operations.
     pub fn supported_workloads(&self) -> Vec<&str> {
         let has = |name: &str| self.workloads.iter().any(|known| known == name);
         let others = WORKLOADS.iter().filter(|row| has(row.clients) && !has(row.name)).map(|row| row.name);
@@ -333,7 +336,7 @@ impl Description {
         let is_unknown = |level: &&String| Level::named(level).is_none() && Guarantee::named(level).is_none();
         if let Some(level) = self.consistency.iter().find(is_unknown) {
             return Err(format!(
-                "`consistency`: unknown isolation level `{level}`. docs/transactions.md has them"
+                "`consistency`: unknown isolation level `{level}`. See docs/transactions.md"
             ));
         }
         self.commands(&Variables::default()).map_err(|error| format!("`commands`: {}", error.message()))?;
@@ -352,14 +355,15 @@ impl Description {
             if line.is_empty() {
                 return Err(format!("`{field}`: a command has no program"));
             }
-            line.iter().try_for_each(|word| refuse_unknown(field, word, &known))?;
+            line.iter().try_for_each(|word| check_variables(field, word, &known))?;
         }
         let ClientKind::Protocol { settings, .. } = &self.client else { return Ok(()) };
-        let known: BTreeSet<String> = known.into_iter().chain(OF_OPERATIONS.map(str::to_owned)).collect();
-        texts_in(settings).into_iter().try_for_each(|text| refuse_unknown("client", text, &known))
+        let known: BTreeSet<String> =
+            known.into_iter().chain(OPERATION_VARIABLES.map(str::to_owned)).collect();
+        strings_in(settings).into_iter().try_for_each(|text| check_variables("client", text, &known))
     }
 
-    /// About how long the system takes to choose a new leader with these options (`NAME=VALUE`); `None` if the description does not say it.
+    /// Returns the failover time under these options (`NAME=VALUE`), or `None` if the description does not state one.
     pub fn failover(&self, options: &[String]) -> Option<Duration> {
         let mut variables = Variables::default();
         for (name, value) in all_options(self, options).ok()? {
@@ -368,7 +372,8 @@ impl Description {
         humantime::parse_duration(&variables.fill(self.failover_time.as_deref()?)).ok()
     }
 
-    /// Whether a node uses files of the description's directory, which other machines must be sent.
+    /// Returns whether nodes use files from the description's directory, which must then be uploaded to remote
+    /// machines.
     pub fn needs_its_directory(&self) -> bool {
         let single = [Some(&self.start), self.ready.as_ref(), self.leads.as_ref()].into_iter().flatten();
         let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
@@ -381,24 +386,24 @@ impl Description {
             || self.commands.as_ref().is_some_and(|commands| commands.to_string().contains("{system}"))
     }
 
-    /// The commands for faults, for the node that `variables` are of.
+    /// Returns the fault commands, expanded with a node's variables.
     pub fn commands(&self, variables: &Variables) -> Result<Option<Commands>, toml::de::Error> {
         let filled = self.commands.clone().map(|commands| variables.fill_all(commands));
         filled.map(Commands::deserialize).transpose()
     }
 }
 
-fn refuse_unknown(field: &str, text: &str, known: &BTreeSet<String>) -> Result<(), String> {
+fn check_variables(field: &str, text: &str, known: &BTreeSet<String>) -> Result<(), String> {
     let Some(unknown) = Variables::unknown_in(text, known) else { return Ok(()) };
     let known = known.iter().cloned().collect::<Vec<_>>().join(", ");
     Err(format!("`{field}`: unknown variable `{{{unknown}}}` in `{text}`. Known: {known}"))
 }
 
-fn texts_in(value: &toml::Value) -> Vec<&str> {
+fn strings_in(value: &toml::Value) -> Vec<&str> {
     match value {
         toml::Value::String(text) => vec![text.as_str()],
-        toml::Value::Array(items) => items.iter().flat_map(texts_in).collect(),
-        toml::Value::Table(fields) => fields.values().flat_map(texts_in).collect(),
+        toml::Value::Array(items) => items.iter().flat_map(strings_in).collect(),
+        toml::Value::Table(fields) => fields.values().flat_map(strings_in).collect(),
         _ => Vec::new(),
     }
 }
@@ -414,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_needs_four_lines_and_refuses_what_it_does_not_know() {
+    fn a_minimal_description_parses_and_mistakes_are_rejected() {
         let smallest = Description::parse(SMALLEST, Path::new("s.toml")).expect("enough");
         assert_eq!((smallest.program(), &smallest.workloads[..]), ("db", &["register".to_owned()][..]));
         assert!(problem(&format!("{SMALLEST}prot = 1")).contains("unknown field `prot`"));
@@ -467,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_to_a_new_leader_can_hang_on_an_option() {
+    fn the_failover_time_can_depend_on_an_option() {
         let options = "[options.timeout]\nhelp = 'x'\ndefault = '300'";
         let of = |time: &str| {
             let text = format!("{SMALLEST}failover-time = '{time}'\n{options}");
@@ -483,9 +488,9 @@ mod tests {
     #[test]
     fn exit_codes_without_a_meaning_are_crashes_unless_the_disk_failed() {
         let exits: Exits = toml::from_str("environment = { 3 = 'no port' }\nordered = [14]").expect("exits");
-        assert_eq!((exits.environments_fault(3), exits.environments_fault(4)), (Some("no port"), None));
-        assert!(exits.may_be_by_disk(1));
+        assert_eq!((exits.environment_cause(3), exits.environment_cause(4)), (Some("no port"), None));
+        assert!(exits.allows_disk_exit(1));
         let exits: Exits = toml::from_str("disk = [6]").expect("exits");
-        assert!(exits.may_be_by_disk(6) && !exits.may_be_by_disk(1));
+        assert!(exits.allows_disk_exit(6) && !exits.allows_disk_exit(1));
     }
 }

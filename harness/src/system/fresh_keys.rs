@@ -1,7 +1,7 @@
-//! [`FreshKeys`]: clients of a cluster that was running before. Their keys must not be those of others, nor of an earlier run.
+//! [`FreshKeys`]: keeps a run's keys apart from existing data in an attached cluster.
 //!
-//! A workload counts its keys from 0, and each must be empty at first. Keys stay integers, as clients expect. So a random number is added to
-//! each: the history has the key 3, the system the key 3 + that number.
+//! Workloads number their keys from 0 and expect each to start empty. Clients expect integer keys, so a random offset
+//! is added: key 3 in the history is key 3 + offset in the system.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,24 +12,21 @@ use labrys_seed::Seed;
 use labrys_workloads::transactions::{self, Step};
 use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 
-/// Keys are below 2^53 with room for those of a run: many languages keep integers of JSON in a double.
-const FIRST_KEY_BITS: u32 = 52;
+/// Keys must stay below 2^53, because many languages parse JSON integers as doubles.
+const OFFSET_BITS: u32 = 52;
 
-/// Opens clients that add a number to each key.
+/// A client factory that adds an offset to every key.
 pub(super) struct FreshKeys {
     clients: Arc<dyn ClientFactory>,
-    first: i64,
+    offset: i64,
 }
 
 impl FreshKeys {
-    /// The same clients with other keys, which depend on the seed.
+    /// Wraps `clients` with an offset derived from `seed`.
     pub fn over(clients: Arc<dyn ClientFactory>, seed: Seed) -> Arc<dyn ClientFactory> {
-        let first = (seed.fork("first-key").0 >> (u64::BITS - FIRST_KEY_BITS)).cast_signed();
-        tracing::info!(
-            first,
-            "the cluster was running before: its keys are those of the history plus this number"
-        );
-        Arc::new(FreshKeys { clients, first })
+        let offset = (seed.fork("first-key").0 >> (u64::BITS - OFFSET_BITS)).cast_signed();
+        tracing::info!(offset, "attached cluster: this offset is added to the history's keys");
+        Arc::new(FreshKeys { clients, offset })
     }
 }
 
@@ -37,7 +34,7 @@ impl FreshKeys {
 impl ClientFactory for FreshKeys {
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
         let client = self.clients.open(process, node).await?;
-        Ok(Box::new(FreshKeysClient { client, first: self.first }))
+        Ok(Box::new(FreshKeysClient { client, offset: self.offset }))
     }
 
     fn offers(&self, f: &str) -> bool {
@@ -51,31 +48,31 @@ impl ClientFactory for FreshKeys {
 
 struct FreshKeysClient {
     client: Box<dyn Client>,
-    first: i64,
+    offset: i64,
 }
 
-/// The key with a number added. One that a client's program has returned can be any integer.
-fn moved(key: &Value, by: i64) -> Value {
+/// Adds `by` to an integer key. Wraps on overflow, because a client program can return any integer.
+fn shifted(key: &Value, by: i64) -> Value {
     key.as_int().map_or_else(|| key.clone(), |key| Value::Int(key.wrapping_add(by)))
 }
 
-/// The steps of a transaction on keys with a number added.
-fn on_moved_keys(steps: Vec<Step>, by: i64) -> Vec<Step> {
-    steps.into_iter().map(|step| Step { key: moved(&step.key, by), ..step }).collect()
+/// Adds `by` to every key of a transaction.
+fn shift_keys(steps: Vec<Step>, by: i64) -> Vec<Step> {
+    steps.into_iter().map(|step| Step { key: shifted(&step.key, by), ..step }).collect()
 }
 
 #[async_trait]
 impl Client for FreshKeysClient {
     async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome {
         let Some(steps) = transactions::steps_of(op) else {
-            let key = op.key.as_ref().map(|key| moved(key, self.first));
+            let key = op.key.as_ref().map(|key| shifted(key, self.offset));
             return self.client.invoke(&Op { key, ..op.clone() }, timeout).await;
         };
-        let op = transactions::transaction(&on_moved_keys(steps, self.first));
+        let op = transactions::transaction(&shift_keys(steps, self.offset));
         match self.client.invoke(&op, timeout).await {
             Outcome::Ok(value) => Outcome::Ok(match transactions::steps_in(&value) {
-                Some(steps) => transactions::value_of(&on_moved_keys(steps, -self.first)),
-                // The checker will refuse it.
+                Some(steps) => transactions::value_of(&shift_keys(steps, -self.offset)),
+                // The checker rejects the malformed value.
                 None => value,
             }),
             other => other,
@@ -95,7 +92,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_keys_of_a_run_are_those_of_no_other_run() {
+    async fn runs_use_disjoint_keys() {
         let (map, key) = (InMemory::new(Breakage::None), Value::Int(3));
         for seed in [Seed(1), Seed(2)] {
             let clients = FreshKeys::over(Arc::new(map.clone()), seed);
@@ -108,11 +105,11 @@ mod tests {
             }
             assert_eq!(seen, [Value::Nil, Value::Int(7), Value::Int(7)].map(Outcome::Ok));
         }
-        assert_eq!(map.get(Some(&key)), Value::Nil, "it may be somebody else's");
+        assert_eq!(map.get(Some(&key)), Value::Nil, "the unshifted key is untouched");
     }
 
     #[tokio::test]
-    async fn the_keys_of_a_transaction_are_fresh_too_and_the_history_does_not_show_it() {
+    async fn transaction_keys_are_shifted_transparently() {
         let (map, key) = (InMemory::new(Breakage::None), Value::Int(3));
         let clients = FreshKeys::over(Arc::new(map.clone()), Seed(1));
         let mut client = clients.open(0, 0).await.expect("a client");

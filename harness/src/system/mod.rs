@@ -1,13 +1,13 @@
-//! The system under test: how it is described, started, asked and ended.
+//! The system under test: describing, starting, observing and stopping it.
 //!
-//! - [`Description`]: all that the harness must know of a system, as a file says it; [`Variables`]: what `{name}` stands for in it.
-//! - [`Protocol`]: how clients and the harness talk to a system. Those that Labrys speaks are in `systems/`.
-//! - [`Cluster`]: a system on the nodes of a testbed; `Processes`: its daemons.
-//! - [`trial`]: whether a description works, step by step.
-//! - [`Observation`]: what was seen of the nodes, as events of the process `observer`.
+//! - [`Description`]: the contents of a `system.toml`. [`Variables`]: its `{name}` placeholders.
+//! - [`Protocol`]: how clients and the harness talk to a system. The implementations are in `systems/`.
+//! - [`Cluster`]: a system running on a testbed.
+//! - [`trial`]: `labrys system check`.
+//! - [`Observation`]: facts about the nodes, recorded as `observer` events.
 //!
-//! What it is not: it names no system, and it applies no fault. The nemesis restarts what it killed by itself, from the `DaemonSpec`
-//! of a node.
+//! This module names no particular system and injects no faults. The nemesis restarts killed nodes itself, from their
+//! `DaemonSpec`.
 
 mod agreement;
 mod cluster;
@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use labrys_nemesis::{Family, FaultKind};
-use labrys_testbed::Sent;
+use labrys_testbed::Upload;
 
 use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, TestConfig};
 
@@ -40,7 +40,7 @@ pub use description::{
 };
 pub use needs::{Needs, NodeClock, RunningCluster};
 pub use observation::{Observation, observed, recovery};
-pub(crate) use processes::{NodePlace, Processes};
+pub(crate) use processes::{NodeProcess, Processes};
 pub(crate) use program::not_found;
 pub use program::{find_program, find_programs};
 pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
@@ -52,28 +52,28 @@ pub use wait::{Unhealthy, set_up_and_start, wait_until_ready, wait_until_recover
 pub struct System {
     /// Its name, or the path of its description.
     pub name: String,
-    /// What the harness must know of it.
+    /// Its parsed `system.toml`.
     pub description: Description,
     /// The directory of the description, in which its clients are started.
     pub directory: PathBuf,
-    /// The files of a built-in system, which are written to that directory.
+    /// The embedded files of a built-in system; see [`System::unpacked`].
     pub files: Vec<(&'static str, &'static [u8])>,
-    /// The program of the nodes, if it is not the installed one.
+    /// Overrides the installed node program.
     pub program: Option<PathBuf>,
-    /// How it is talked to; `None`: by programs of the user.
+    /// The built-in protocol, or `None` if the clients are programs.
     pub protocol: Option<Arc<dyn Protocol>>,
 }
 
 impl System {
-    /// The name without directories and endings, for names of files.
+    /// Returns the name without directory and extension, for use in file names.
     pub fn short_name(&self) -> String {
-        // `NAME@VERSION` has dots that begin no ending.
+        // The dots in `NAME@VERSION` do not start an extension.
         let path = Path::new(self.name.split('@').next().unwrap_or_default());
         let path = if path.ends_with("system.toml") { path.parent().unwrap_or(path) } else { path };
         path.file_stem().map_or_else(|| "system".to_owned(), |stem| stem.to_string_lossy().into_owned())
     }
 
-    /// The same; the files of a built-in system are written to `directory`, and used there.
+    /// Writes a built-in system's files to `directory`, and returns a system that uses them there.
     pub fn unpacked(&self, directory: &Path) -> std::io::Result<System> {
         if self.files.is_empty() {
             return Ok(self.clone());
@@ -83,16 +83,16 @@ impl System {
         Ok(System { directory: std::path::absolute(directory)?, ..self.clone() })
     }
 
-    /// What nodes on other machines need of this one, where `program` is theirs.
-    pub fn sent<'a>(&'a self, program: &'a Path) -> Sent<'a> {
-        Sent {
+    /// Returns the files to upload to remote machines, given the local path of the node program.
+    pub fn upload<'a>(&'a self, program: &'a Path) -> Upload<'a> {
+        Upload {
             program: self.description.copy_program.then_some(program),
             directory: self.description.needs_its_directory().then_some(&*self.directory),
         }
     }
 
-    /// The same test, in which `all` stands only for faults that work on this system: without `commands` in its description there are no
-    /// application and no membership faults, and without a clock file no clock faults unless libfaketime is chosen.
+    /// Expands `all` to the faults that work on this system. Application and membership faults need `commands` in the
+    /// description. Clock faults need a clock file or libfaketime.
     pub fn with_its_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
         let has_clock = self.description.when.contains_key(&Condition::ClockFile)
             || config.clock_by == ClockBy::Libfaketime
@@ -117,7 +117,7 @@ impl System {
         Ok(TestConfig { nemesis, ..config })
     }
 
-    /// Refuses what a test asks for and the system does not have.
+    /// Rejects a configuration that this system does not support.
     pub fn check(&self, config: &TestConfig) -> Result<(), ConfigError> {
         let invalid = |option, problem| ConfigError::Invalid { option, problem };
         for option in &config.option {
@@ -156,7 +156,7 @@ impl System {
     }
 }
 
-/// Whether a fault is carried out by commands of the system.
+/// Returns whether a fault kind needs the description's `commands`.
 fn needs_commands(kind: &FaultKind) -> bool {
     matches!(kind.family(), Some(Family::Application | Family::Membership))
 }

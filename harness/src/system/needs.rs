@@ -1,4 +1,4 @@
-//! [`Needs`]: what a run needs of the system under test.
+//! [`Needs`]: a run's settings for the system under test.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -8,30 +8,30 @@ use labrys_seed::Seed;
 
 use super::Description;
 
-/// What changes the clocks of the nodes.
+/// The mechanism for clock faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeClock {
     /// A file that the nodes read ([`Condition::ClockFile`](super::description::Condition::ClockFile)).
     File,
-    /// The library at this path.
+    /// The libfaketime library at this path.
     Libfaketime(PathBuf),
 }
 
-/// What is different where the nodes were not started for the test.
+/// Settings for an attached cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunningCluster {
-    /// Where clients reach each node; `None`: at the port of the description.
+    /// The client port of each node. `None` means the description's port.
     pub ports: Vec<Option<u16>>,
-    /// Another one in each run, because what earlier runs have written is still there.
+    /// Differs in every run, because the data of earlier runs is still there.
     pub seed: Seed,
 }
 
-/// What a run needs of the system.
+/// A run's settings for the system under test.
 #[derive(Clone, Debug)]
 pub struct Needs {
-    /// The program of the nodes, where it is on them.
+    /// The path of the node program on the nodes' machines.
     pub program: PathBuf,
-    /// Options, `NAME=VALUE`.
+    /// System options, as `NAME=VALUE`.
     pub options: Vec<String>,
     /// The isolation level that transactions must satisfy.
     pub consistency: String,
@@ -39,24 +39,24 @@ pub struct Needs {
     pub defects: Vec<String>,
     /// The seed of the nodes' random choices.
     pub seed: Seed,
-    /// What changes the nodes' clocks, for clock faults.
+    /// The mechanism for clock faults, if the run has any.
     pub clock: Option<NodeClock>,
     /// Whether the nodes must have failpoints.
     pub failpoints: bool,
-    /// Whether the nodes' data is on disks that can fail ([`labrys_testbed::disks`]).
+    /// Whether the nodes' data is on fault-injecting disks ([`labrys_testbed::disks`]).
     pub disk_faults: bool,
-    /// From where the nodes are observed. The clients' links may be cut.
+    /// The source address for status requests, which faults on client links do not affect.
     pub observer_address: Option<IpAddr>,
-    /// Where programs that are clients write their errors.
+    /// The file for the standard error of client programs.
     pub clients_log: PathBuf,
-    /// Whether the nodes have the files of the description in a directory of their own, because they are on other machines.
-    pub has_sent_files: bool,
-    /// The cluster, if it was running before.
+    /// Whether the description's files were uploaded to each node's directory.
+    pub has_uploaded_files: bool,
+    /// Set if the cluster is attached.
     pub running: Option<RunningCluster>,
 }
 
 impl Needs {
-    /// Nothing but this program.
+    /// Returns the default settings for `program`.
     pub fn only(program: PathBuf, seed: Seed) -> Needs {
         Needs {
             program,
@@ -69,12 +69,12 @@ impl Needs {
             disk_faults: false,
             observer_address: None,
             clients_log: PathBuf::from("/dev/null"),
-            has_sent_files: false,
+            has_uploaded_files: false,
             running: None,
         }
     }
 
-    /// Where clients reach a node.
+    /// Returns a node's client port.
     pub(super) fn port(&self, node: usize, description: &Description) -> u16 {
         let own = self.running.as_ref().and_then(|running| running.ports.get(node).copied().flatten());
         own.unwrap_or(description.port)

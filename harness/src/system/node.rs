@@ -1,4 +1,4 @@
-//! What a node is started with: its options, variables, arguments and environment, from the description and what the run needs.
+//! Builds a node's options, variables, arguments and environment from the description and the run's settings.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,19 +7,19 @@ use std::sync::Arc;
 use labrys_nemesis::{ClockMeans, Commands, DaemonSpec, Host, Libfaketime};
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
-use super::cluster::present;
+use super::cluster::join_existing;
 use super::{Condition, Description, Needs, NodeClock, System, Variables};
 
 pub(super) fn data_directory(directory: &Path, needs: &Needs) -> PathBuf {
     if needs.disk_faults { disks::mount_point(directory).join("data") } else { directory.join("data") }
 }
 
-/// Where the files of the description are for a node.
+/// Returns the directory in which a node finds the description's files.
 fn system_directory(system: &System, directory: &Path, needs: &Needs) -> PathBuf {
-    if needs.has_sent_files { directory.join(SYSTEM_DIRECTORY) } else { system.directory.clone() }
+    if needs.has_uploaded_files { directory.join(SYSTEM_DIRECTORY) } else { system.directory.clone() }
 }
 
-/// Where its program is, which may be one of these files.
+/// Returns the path of a node's program, which may be one of the description's files.
 fn program(system: &System, directory: &Path, needs: &Needs) -> PathBuf {
     match needs.program.strip_prefix(&system.directory) {
         Ok(file) => system_directory(system, directory, needs).join(file),
@@ -27,7 +27,7 @@ fn program(system: &System, directory: &Path, needs: &Needs) -> PathBuf {
     }
 }
 
-/// The options that are given, and the defaults of the others.
+/// Returns the given options, with defaults for the rest.
 pub(super) fn all_options(
     description: &Description,
     given: &[String],
@@ -89,7 +89,7 @@ pub(super) fn variables_of(
     all.iter().enumerate().map(with_lists).collect()
 }
 
-/// The arguments for options and for what the run needs.
+/// Returns the arguments that options and `when` conditions add to the start command.
 pub(super) fn extra_arguments(
     description: &Description,
     needs: &Needs,
@@ -125,7 +125,7 @@ pub(super) fn extra_arguments(
     arguments
 }
 
-/// What the run needs, in order.
+/// Returns the `when` conditions that hold in this run.
 fn conditions(needs: &Needs) -> Vec<Condition> {
     let clock = needs.clock.as_ref().map(|clock| match clock {
         NodeClock::File => Condition::ClockFile,
@@ -145,8 +145,8 @@ pub(super) fn daemon_spec(
 ) -> Result<DaemonSpec, String> {
     let description = &system.description;
     let additions = conditions(needs).into_iter().filter_map(|condition| description.when.get(&condition));
-    // Programs that the node starts are where its own is.
-    let directories = present(&description.program_directories);
+    // Put the program directories in `PATH`, for the node's child processes.
+    let directories = join_existing(&description.program_directories);
     let path = std::env::var("PATH").ok().filter(|_| !directories.is_empty());
     let environment =
         std::iter::once(&description.environment).chain(additions.map(|addition| &addition.environment));
@@ -187,7 +187,7 @@ fn clock_means(directory: &Path, clock: &NodeClock) -> ClockMeans {
         NodeClock::Libfaketime(library) => ClockMeans::Libfaketime(Box::new(Libfaketime {
             library: library.clone(),
             file: directory.join("faketime"),
-            // The run has a `/dev/shm` to itself.
+            // The name need not be unique across runs: each has its own `/dev/shm`.
             shared: format!("labrys-{}", directory.file_name().unwrap_or_default().to_string_lossy()),
         })),
     }

@@ -1,28 +1,29 @@
-//! [`Observation`]: what the harness saw of a node; [`observed`]: the same, and what is so of the run itself, in the history. The conventions are those of `labrys_checker`'s observer module.
+//! Builds the history's `observer` events, in the format of `labrys_checker::observer`.
 
 use labrys_history::{Draft, EventKind, Process, Value};
 
-/// What the harness saw of a node.
+/// A fact that the harness observed about a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "names say what they are")]
 pub enum Observation {
-    // The node says that it leads, or led, a term.
+    // The node reports that it is or was the leader of a term.
     Leader {
         node: String,
         term: u64,
     },
-    // The node of a system without terms says that it leads, after another one or as the first.
+    // In a system without terms, the node has started to report that it is the leader.
     Primary {
         node: String,
     },
-    // The node's state has this digest after this log index. Equal states have equal ones.
+    // The digest of the node's state after applying this log index.
     Digest {
         node: String,
         applied: u64,
         digest: String,
     },
-    // The node's process ended: how (`exit code 101`, `signal 6`), whether the harness or the nemesis wanted it, why the environment is to
-    // blame for it, if it is, the end of the log, and where that is in the run directory.
+    // The node's process exited. `status` is e.g. `exit code 101` or `signal 6`. `expected` says whether the harness or
+    // the nemesis caused it. `environment` is the reason, if the environment is to blame. `log` is the tail of
+    // `log_file`, a path in the run directory.
     Exit {
         node: String,
         status: String,
@@ -31,12 +32,12 @@ pub enum Observation {
         log: Vec<String>,
         log_file: Option<String>,
     },
-    // How far the node's clock is ahead of the machine's, as the node itself shows; negative if it is behind.
+    // How far the node's clock is ahead of the machine's. Negative if it is behind.
     Clock {
         node: String,
         offset_us: i64,
     },
-    // The node's log says that an invariant of its own is broken.
+    // The node's log reports a violation of one of its own invariants.
     Invariant {
         node: String,
         what: String,
@@ -44,7 +45,7 @@ pub enum Observation {
 }
 
 impl Observation {
-    /// The event, for the recorder.
+    /// Converts the observation to a history event.
     pub fn draft(&self) -> Draft {
         let text = |text: &str| Value::string(text);
         let (f, fields) = match self {
@@ -78,12 +79,12 @@ impl Observation {
     }
 }
 
-/// An event of the observer.
+/// Builds an `observer` event.
 pub fn observed(f: &str, value: Value) -> Draft {
     Draft::new(Process::observer(), EventKind::Info, f, value)
 }
 
-/// Whether the cluster has recovered when all faults were undone, so long after, or what failed.
+/// Builds the `recovery` event: success `after_ms` after the last fault was undone, or the reason in `failed`.
 pub fn recovery(after_ms: u64, failed: Option<String>) -> Draft {
     let has_recovered = failed.is_none();
     let what = failed.unwrap_or_else(|| format!("recovered after {after_ms} ms"));
@@ -92,7 +93,7 @@ pub fn recovery(after_ms: u64, failed: Option<String>) -> Draft {
     observed("recovery", Value::fields(fields))
 }
 
-/// Terms and indices beyond 2^63 are not met.
+/// Saturates at `i64::MAX`, which terms and indices do not reach in practice.
 fn integer(number: u64) -> Value {
     Value::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checkers_read_what_is_observed() {
+    fn checkers_understand_the_observations() {
         let observations = [
             Observation::Leader { node: "n1".to_owned(), term: 5 },
             Observation::Digest { node: "n2".to_owned(), applied: 123, digest: "9f86".to_owned() },

@@ -1,18 +1,17 @@
-//! [`ClockOffset`]: how far a node's clock is ahead of the machine's, from the times that it says it has been up.
+//! [`ClockOffset`]: estimates a node's clock offset from the uptime that it reports.
 //!
-//! A node tells its uptime by its own clock, in milliseconds. Its first answer is taken to be right; what a later one says beyond the
-//! time that has passed since is the offset. An answer takes a moment on its way, so the offset is as exact as answers are fast; a
-//! process that has just begun counts again.
+//! The first response is the baseline. The offset is the reported uptime's growth minus the real elapsed time, so its
+//! error is the response latency. A restart resets the baseline.
 
 use std::time::Instant;
 
-/// What is smaller than this may be the time of an answer on its way.
-const NOTABLE_US: i64 = 5_000;
+/// Smaller changes may be response latency.
+const MIN_CHANGE_US: i64 = 5_000;
 
-/// After so many looks an offset is told even if it is what it was.
-const REPORTED_EVERY: u32 = 10;
+/// The offset is reported every this many readings, even if it has not changed.
+const REPORT_EVERY: u32 = 10;
 
-/// The clock of one node, as it is seen again and again.
+/// Tracks the clock of one node.
 #[derive(Debug, Default)]
 pub(super) struct ClockOffset {
     first: Option<(Instant, u64)>,
@@ -22,8 +21,8 @@ pub(super) struct ClockOffset {
 }
 
 impl ClockOffset {
-    /// Takes an answer into account: the offset in microseconds, ahead of the machine's, if it is worth telling.
-    pub(super) fn see(&mut self, at: Instant, uptime_ms: u64) -> Option<i64> {
+    /// Records a reading. Returns how many microseconds the node's clock is ahead, if that should be reported.
+    pub(super) fn update(&mut self, at: Instant, uptime_ms: u64) -> Option<i64> {
         if uptime_ms < self.last_uptime_ms {
             *self = ClockOffset::default();
         }
@@ -33,8 +32,8 @@ impl ClockOffset {
             i128::try_from(at.saturating_duration_since(first_at).as_micros()).unwrap_or(i128::MAX);
         let offset_us = i128::from(uptime_ms - first_ms.min(uptime_ms)) * 1_000 - passed_us;
         let offset_us = i64::try_from(offset_us).unwrap_or(i64::MAX);
-        let is_reported = self.readings == 0 || (offset_us - self.reported_us).abs() >= NOTABLE_US;
-        self.readings = (self.readings + 1) % REPORTED_EVERY;
+        let is_reported = self.readings == 0 || (offset_us - self.reported_us).abs() >= MIN_CHANGE_US;
+        self.readings = (self.readings + 1) % REPORT_EVERY;
         is_reported.then(|| {
             self.reported_us = offset_us;
             offset_us
@@ -49,19 +48,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_a_clock_offset_is_reported_at_once_and_a_constant_one_periodically() {
+    fn changes_are_reported_immediately_and_constant_offsets_periodically() {
         let mut clock = ClockOffset::default();
         let begin = Instant::now();
-        let mut see =
-            |after_ms: u64, uptime_ms| clock.see(begin + Duration::from_millis(after_ms), uptime_ms);
-        assert_eq!(see(0, 70), Some(0));
-        assert_eq!(see(100, 169), None);
-        assert_eq!(see(200, 3_270), Some(3_000_000));
-        assert_eq!(see(300, 3_370), None);
-        assert_eq!(see(400, 3_370), Some(2_900_000), "it stood still");
-        assert_eq!(see(500, 9), Some(0), "another process");
+        let mut update =
+            |after_ms: u64, uptime_ms| clock.update(begin + Duration::from_millis(after_ms), uptime_ms);
+        assert_eq!(update(0, 70), Some(0));
+        assert_eq!(update(100, 169), None);
+        assert_eq!(update(200, 3_270), Some(3_000_000));
+        assert_eq!(update(300, 3_370), None);
+        assert_eq!(update(400, 3_370), Some(2_900_000), "frozen clock");
+        assert_eq!(update(500, 9), Some(0), "restarted");
         let reported =
-            (1..=20).filter(|reading| see(500 + reading * 100, 9 + reading * 100).is_some()).count();
+            (1..=20).filter(|reading| update(500 + reading * 100, 9 + reading * 100).is_some()).count();
         assert_eq!(reported, 2);
     }
 }

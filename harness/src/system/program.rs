@@ -1,4 +1,4 @@
-//! Where the programs of a system are on this machine.
+//! Locates a system's programs on this machine.
 
 use std::path::{Path, PathBuf};
 
@@ -9,8 +9,8 @@ use super::System;
 
 const SHOWN_PLACES: usize = 3;
 
-/// The program of a node: that of the version, the one that the description's variable names, else one beside this program, in the description's directories,
-/// or in `PATH`.
+/// Returns the path of the node program: the selected version's, or the value of `program-variable`. Otherwise searches
+/// next to this executable, in `program-directories`, and in `PATH`.
 pub fn find_program(system: &System) -> Result<PathBuf> {
     let description = &system.description;
     let variable = description.program_variable.as_ref().and_then(std::env::var_os).map(PathBuf::from);
@@ -18,7 +18,7 @@ pub fn find_program(system: &System) -> Result<PathBuf> {
     find(system, description.program(), named)
 }
 
-/// All programs that the description needs; that of a node comes first.
+/// Returns the paths of all programs that the description needs, the node program first.
 pub fn find_programs(system: &System) -> Result<Vec<PathBuf>> {
     let description = &system.description;
     let others = description.needs.iter().map(|name| find(system, name, None));
@@ -34,11 +34,12 @@ fn find(system: &System, name: &str, named: Option<PathBuf>) -> Result<PathBuf> 
         None if name.contains('/') => vec![system.directory.join(name)],
         None => {
             let directories =
-                beside_this_program().into_iter().chain(description.program_directories.clone());
+                executable_directories().into_iter().chain(description.program_directories.clone());
             directories.chain(std::env::split_paths(&path)).map(|directory| directory.join(name)).collect()
         }
     };
-    // Absolute, because daemons are started in directories of their own. Links stay, because some programs look at their own name.
+    // The path must be absolute, because daemons have their own working directories. Symlinks are not resolved, because
+    // some programs dispatch on their name.
     let found = places.iter().find(|place| place.is_file()).and_then(|place| std::path::absolute(place).ok());
     found.ok_or_else(|| {
         let fix = description.install.as_ref().map_or_else(
@@ -50,14 +51,15 @@ fn find(system: &System, name: &str, named: Option<PathBuf>) -> Result<PathBuf> 
 }
 
 pub(crate) fn not_found(program: &str, places: &[PathBuf], fix: &str) -> anyhow::Error {
-    // `PATH` has more directories than anybody reads.
+    // The full `PATH` would be too long to read.
     let places = places.iter().take(SHOWN_PLACES).map(|place| place.display().to_string());
     let places = places.collect::<Vec<_>>().join(", ");
-    anyhow!("cannot find the program `{program}`, neither in `PATH` nor here: {places}. {fix}")
+    anyhow!("cannot find the program `{program}` in `PATH` or at {places}. {fix}")
 }
 
-/// Programs are in the profile's directory, tests one or two directories below.
-fn beside_this_program() -> Vec<PathBuf> {
+/// Returns this executable's directory and two of its ancestors. Cargo puts test executables one or two levels below
+/// the programs.
+fn executable_directories() -> Vec<PathBuf> {
     let program = std::env::current_exe().unwrap_or_default();
     program.ancestors().skip(1).take(3).map(Path::to_owned).collect()
 }

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::{Observation, Variables};
 use crate::config::{ConfigError, TestConfig};
 
-/// What clients need to know.
+/// The parameters for creating clients.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
     /// `address:port` of the nodes, in order.
@@ -22,69 +22,70 @@ pub struct Endpoints {
     pub options: BTreeMap<String, String>,
     /// The isolation level that transactions must satisfy.
     pub consistency: String,
-    /// The variables of the nodes, in order, for the settings of the protocol.
+    /// Each node's variables, for expanding the protocol's settings.
     pub variables: Vec<Variables>,
     /// The seed of the clients' own random choices.
     pub seed: Seed,
 }
 
-/// A protocol that Labrys speaks.
+/// A built-in client protocol.
 pub trait Protocol: Send + Sync {
-    /// Refuses what the description cannot: values of options, names of defects.
+    /// Validates what the description cannot, such as option values and defect names.
     fn check(&self, _config: &TestConfig) -> Result<(), ConfigError> {
         Ok(())
     }
 
-    /// The clients.
+    /// Returns the client factory.
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError>;
 
-    /// Asks the node at `address` for its status, from `from` if that is given; `None` if the protocol has no such question.
+    /// Returns a status source for the node at `address`, bound to the source address `from` if given. Returns `None`
+    /// if the protocol has no status request.
     fn status(&self, _address: &str, _from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {
         None
     }
 
-    /// What the log of `node` says about leaders and broken invariants.
+    /// Extracts leaderships and invariant violations from a node's log.
     fn findings(&self, _node: &str, _log: &[u8]) -> Vec<Observation> {
         Vec::new()
     }
 }
 
-/// Asks one node for its status, again and again.
+/// Polls one node for its status.
 #[async_trait]
 pub trait StatusSource: Send {
-    /// The status, with the digest of the state at `digest_at` if the node has one. An error says, in words that name the node, why there is none within
-    /// `timeout`.
+    /// Returns the status, including the state digest at index `digest_at` if the node has one. If there is no response
+    /// within `timeout`, the error names the node and the reason.
     async fn status(&mut self, digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String>;
 }
 
-/// What a node says about itself. A number that the system does not have is 0.
+/// A node's self-reported state. Numbers that the system does not have are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct NodeStatus {
-    /// Which member of the cluster it is.
+    /// Its member ID.
     pub member: u64,
     /// Its term, epoch, or view.
     pub term: u64,
-    /// The member that leads this term, as far as it knows.
+    /// The member ID of this term's leader, if known.
     pub leader: Option<u64>,
-    /// The terms that it has led itself, as far as it remembers.
+    /// The terms in which it remembers being the leader.
     pub led_terms: Vec<u64>,
-    /// The newest term of which it knows a leader.
+    /// The highest term for which it knows a leader.
     pub newest_term_led: u64,
     /// The first and the last index of its log.
     pub log: (u64, u64),
-    /// Up to which index the log is committed.
+    /// Its commit index.
     pub committed: u64,
-    /// Up to which index it is applied.
+    /// Its applied index.
     pub applied: u64,
-    /// The digest of the state at the index that was asked for; equal states have equal ones.
+    /// The digest of its state at the requested index.
     pub digest: Option<String>,
-    /// For how long it has been running by its own clock, in milliseconds.
+    /// Its uptime by its own clock, in milliseconds.
     pub uptime_ms: Option<u64>,
 }
 
 impl NodeStatus {
-    /// Whether it says that it leads.
+    /// Returns whether it considers itself the leader.
     pub fn leads(&self) -> bool {
         self.leader == Some(self.member)
     }

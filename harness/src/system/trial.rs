@@ -1,7 +1,7 @@
-//! [`Trial`]: `labrys system check`: whether a description and its clients work, step by step.
+//! [`Trial`]: `labrys system check`, which tests a description and its clients step by step.
 //!
-//! Each step does what a test does: it starts the nodes, lets clients in, loses their replies, kills a node, cuts one off. So what is wrong shows
-//! with the name of the step, and not as a strange verdict.
+//! The steps do what a test does: start the nodes, run operations, lose replies, kill a node, partition one. A mistake
+//! then shows up as a named step rather than a confusing verdict.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -18,24 +18,24 @@ use super::{Cluster, set_up_and_start, wait_until_recovered};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long the others may need to go on without a node that is cut off.
-const GOES_ON_WITHIN: Duration = Duration::from_secs(10);
+/// Time for the majority to resume service after one node is partitioned.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const UNTESTED: &str =
-    "not tested: the client does not use `{address}` and `{port}`, or has found another way to the system";
+    "not tested: the client does not use `{address}` and `{port}`, or it reached the system by another route";
 
-/// What a step has shown.
+/// The result of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// It works; what was seen.
+    /// The step passed, with what was observed.
     Works(String),
-    /// It works, but a test will find less than it could; what to change.
+    /// The step passed, but tests will find fewer bugs than they could. Says what to change.
     Limited(String),
-    /// It does not work; what was seen, and what to change.
+    /// The step failed. Says what was observed and what to change.
     Fails(String),
 }
 
-/// A step and what it has shown.
+/// A step and its result.
 #[allow(missing_docs, reason = "the names say it")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
@@ -50,27 +50,27 @@ pub struct Trial<'a> {
     key: i64,
 }
 
-type Seen = Result<Finding>;
+type StepResult = Result<Finding>;
 
-fn works(what: impl Into<String>) -> Seen {
+fn works(what: impl Into<String>) -> StepResult {
     Ok(Finding::Works(what.into()))
 }
 
-fn limited(what: impl Into<String>) -> Seen {
+fn limited(what: impl Into<String>) -> StepResult {
     Ok(Finding::Limited(what.into()))
 }
 
-fn fails(what: impl Into<String>) -> Seen {
+fn fails(what: impl Into<String>) -> StepResult {
     Ok(Finding::Fails(what.into()))
 }
 
 impl<'a> Trial<'a> {
-    /// Of a cluster that has not been started. Nodes may take `within` to start, and to recover.
+    /// Creates a trial of a cluster that has not been started. `within` limits startup and each recovery.
     pub fn new(cluster: &'a Cluster, within: Duration) -> Trial<'a> {
         Trial { cluster, within, key: 0 }
     }
 
-    /// Goes through the steps, and tells each when it is over. Ends at the first that fails.
+    /// Runs the steps and reports each one, stopping at the first failure. Returns whether none failed.
     pub async fn run(mut self, mut report: impl FnMut(&Step)) -> bool {
         macro_rules! step {
             ($what:literal, $step:ident) => {
@@ -89,20 +89,20 @@ impl<'a> Trial<'a> {
         step!("refuse connections", refuse_connections);
         step!("kill and restart a node", kill_a_node);
         if self.cluster.node_names().len() > 1 {
-            step!("see who leads", see_who_leads);
-            step!("cut a node off", cut_a_node_off);
+            step!("find the leader", find_leader);
+            step!("partition a node", cut_a_node_off);
         }
         true
     }
 
-    async fn start(&mut self) -> Seen {
+    async fn start(&mut self) -> StepResult {
         let began = Instant::now();
         set_up_and_start(self.cluster, self.within).await?;
         let names = self.cluster.node_names().join(", ");
         works(format!("ready after {:.1} s: {names}", began.elapsed().as_secs_f64()))
     }
 
-    /// Another key for each step, so that none rests on what an earlier one has left.
+    /// Each step uses a new key, so that the steps are independent.
     fn next_key(&mut self) -> Value {
         self.key += 1;
         Value::Int(1_000_000 + self.key)
@@ -119,7 +119,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    async fn write_and_read(&mut self) -> Seen {
+    async fn write_and_read(&mut self) -> StepResult {
         let (key, clients) = (self.next_key(), self.cluster.clients());
         let written = self.perform(&*clients, 0, Op::new("write", Value::Int(7)).on_key(key.clone())).await;
         if !matches!(written, Outcome::Ok(_)) {
@@ -127,7 +127,7 @@ impl<'a> Trial<'a> {
                 matches!(&written, Outcome::Info { error } if *error == Value::keyword("timeout"));
             let hint =
                 if is_silent { ". Does the client print an answer, and flush its output?" } else { "" };
-            return fails(format!("a write of 7 through n1 {}{hint}", in_words(&written)));
+            return fails(format!("a write of 7 through n1 {}{hint}", describe_outcome(&written)));
         }
         let mut stale = Vec::new();
         for (node, name) in self.cluster.node_names().iter().enumerate() {
@@ -141,7 +141,7 @@ impl<'a> Trial<'a> {
                     ));
                 }
                 other => {
-                    return fails(format!("a read through {name} {}", in_words(&other)));
+                    return fails(format!("a read through {name} {}", describe_outcome(&other)));
                 }
             }
         }
@@ -154,7 +154,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    async fn compare_and_set(&mut self) -> Seen {
+    async fn compare_and_set(&mut self) -> StepResult {
         let (key, clients) = (self.next_key(), self.cluster.clients());
         let cas = |expected, new| {
             let pair = Value::vector(vec![Value::Int(expected), Value::Int(new)]);
@@ -165,35 +165,35 @@ impl<'a> Trial<'a> {
         let refused = self.perform(&*clients, 0, cas(1, 3)).await;
         let read = self.perform(&*clients, 0, Op::new("read", Value::Nil).on_key(key.clone())).await;
         if !matches!(written, Outcome::Ok(_)) {
-            return fails(format!("a write {}", in_words(&written)));
+            return fails(format!("a write {}", describe_outcome(&written)));
         }
         if matches!(&set, Outcome::Fail { error } if error.to_string().contains("unsupported-operation")) {
             return limited("the client has no `cas`, so a test makes fewer changes and finds less");
         }
         if !matches!(set, Outcome::Ok(_)) {
-            return fails(format!("cas [1 2] of a key with the value 1 {}", in_words(&set)));
+            return fails(format!("cas [1 2] of a key with the value 1 {}", describe_outcome(&set)));
         }
         if matches!(refused, Outcome::Ok(_)) || read != Outcome::Ok(Value::Int(2)) {
             return fails(format!(
                 "cas [1 3] of a key with the value 2 {}, and a read {}. It must end with `fail` and change nothing",
-                in_words(&refused),
-                in_words(&read)
+                describe_outcome(&refused),
+                describe_outcome(&read)
             ));
         }
         let is_known =
             matches!(&refused, Outcome::Fail { error } if error.to_string().contains("precondition-failed"));
         match is_known {
-            true => works("it sets the value, and refuses to if the key has another one"),
+            true => works("it succeeds if the value matches, and fails otherwise"),
             false => limited(format!(
                 "cas [1 3] of a key with the value 2 {}. With the error `precondition-failed` it also counts as a read",
-                in_words(&refused)
+                describe_outcome(&refused)
             )),
         }
     }
 
-    /// Forwards a write, and cuts the connection before its reply: the write happens, and the client cannot know. A first write on the same
-    /// connection leaves greetings and log-ins behind.
-    async fn lose_a_reply(&mut self) -> Seen {
+    /// Forwards a write and drops the connection before the reply, so the write happens but the client cannot know. An
+    /// earlier write on the same connection completes any handshake and login.
+    async fn lose_a_reply(&mut self) -> StepResult {
         let key = self.next_key();
         let proxy = Proxy::before(&self.cluster.client_address(0)).await.context("a proxy for replies")?;
         let write = |value| Op::new("write", Value::Int(value)).on_key(key.clone());
@@ -207,7 +207,7 @@ impl<'a> Trial<'a> {
         {
             return limited(UNTESTED);
         }
-        // From now on what comes from the node after a request is lost, and the connection with it.
+        // From now on, the reply to any request is dropped along with the connection.
         proxy.state.is_losing.store(true, Ordering::Relaxed);
         let outcome = client.invoke(&write(5), TIMEOUT).await;
         drop(client);
@@ -215,65 +215,65 @@ impl<'a> Trial<'a> {
         let read = self.perform(&*direct, 0, Op::new("read", Value::Nil).on_key(key.clone())).await;
         match (outcome, read) {
             (Outcome::Fail { error }, Outcome::Ok(Value::Int(5))) => fails(format!(
-                "the write happened, but the client said `fail` ({error}). After a request was sent, an error is `info`: the outcome is unknown"
+                "the write happened, but the client returned `fail` ({error}). Once a request was sent, an error must be `info`: the outcome is unknown"
             )),
-            (Outcome::Info { .. }, _) => works("the client said `info`, as it must"),
+            (Outcome::Info { .. }, _) => works("the client correctly returned `info`"),
             (Outcome::Ok(_), Outcome::Ok(Value::Int(5))) if lost > 0 => {
-                works("the client tried again, and succeeded")
+                works("the client retried successfully")
             }
             (Outcome::Ok(_), read) if lost > 0 => fails(format!(
-                "the client said `ok` without a reply, and the value is not there: a read {}",
-                in_words(&read)
+                "the client returned `ok` without a reply, but the value is missing: a read {}",
+                describe_outcome(&read)
             )),
             // The reply was not lost, or the write did not arrive.
             _ => limited(UNTESTED),
         }
     }
 
-    async fn refuse_connections(&mut self) -> Seen {
+    async fn refuse_connections(&mut self) -> StepResult {
         let key = self.next_key();
-        // Nobody listens there any more.
+        // The listener is dropped, so connections to its address are refused.
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let nowhere = listener.and_then(|listener| listener.local_addr());
         let clients = self.cluster.clients_at(nowhere.context("a free port")?)?;
         let outcome = self.perform(&*clients, 0, Op::new("write", Value::Int(5)).on_key(key)).await;
         match outcome {
-            Outcome::Fail { .. } => works("the client said `fail`: nothing was sent"),
+            Outcome::Fail { .. } => works("the client returned `fail`: nothing was sent"),
             Outcome::Info { error } => limited(format!(
-                "the client said `info` ({error}), though nothing was sent. `fail` is right, too, and makes checking faster"
+                "the client returned `info` ({error}), although nothing was sent. `fail` would be correct too, and makes checking faster"
             )),
             Outcome::Ok(_) => limited(UNTESTED),
         }
     }
 
-    async fn see_who_leads(&mut self) -> Seen {
+    async fn find_leader(&mut self) -> StepResult {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             self.cluster.observe().await?;
             let leaders = self.cluster.primaries();
             if !leaders.is_empty() {
-                return works(format!("{} leads", leaders.join(", ")));
+                return works(format!("leader: {}", leaders.join(", ")));
             }
             if Instant::now() >= deadline {
                 return limited(
-                    "no node says that it leads, so faults cannot target a leader. Add `leads`, a command that succeeds on the leader",
+                    "no node reports being the leader, so faults cannot target a leader. Add `leads`, a command that succeeds on the leader",
                 );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
-    async fn kill_a_node(&mut self) -> Seen {
+    async fn kill_a_node(&mut self) -> StepResult {
         let last = self.cluster.node_names().len() - 1;
         let name = self.cluster.node_names()[last].clone();
         self.cluster.kill(last).await?;
         self.cluster.start(last).await?;
         let began = Instant::now();
         wait_until_recovered(self.cluster, self.within).await?;
-        works(format!("{name} was back after {:.1} s", began.elapsed().as_secs_f64()))
+        works(format!("{name} recovered after {:.1} s", began.elapsed().as_secs_f64()))
     }
 
-    async fn cut_a_node_off(&mut self) -> Seen {
+    async fn cut_a_node_off(&mut self) -> StepResult {
         let count = self.cluster.node_names().len();
         if count < 3 {
             return limited(format!("not tested: {count} nodes have no majority without one of them"));
@@ -283,7 +283,7 @@ impl<'a> Trial<'a> {
         let mut outcome = Outcome::Info { error: Value::Nil };
         // The others may have to elect a leader first.
         for node in (0..count - 1).cycle() {
-            if cut.elapsed() >= GOES_ON_WITHIN {
+            if cut.elapsed() >= FAILOVER_TIMEOUT {
                 break;
             }
             outcome =
@@ -295,21 +295,22 @@ impl<'a> Trial<'a> {
         self.cluster.cut_off(count - 1, false).await?;
         let began = Instant::now();
         wait_until_recovered(self.cluster, self.within).await?;
-        let whole = format!("all nodes were ready {:.1} s after the cut", began.elapsed().as_secs_f64());
+        let whole =
+            format!("all nodes were ready {:.1} s after the partition healed", began.elapsed().as_secs_f64());
         match outcome {
-            Outcome::Ok(_) => works(format!("the others went on; {whole}")),
+            Outcome::Ok(_) => works(format!("the other nodes stayed available; {whole}")),
             other => limited(format!(
-                "{:.0} s after {} was cut off from the other nodes, a write through each of these {}. If the system should go on without one \
-                 node, look at its timeouts; {whole}",
-                GOES_ON_WITHIN.as_secs_f64(),
+                "{:.0} s after {} was cut off from the other nodes, writes through them still {}. If the system should survive the loss of one \
+                 node, check its timeouts; {whole}",
+                FAILOVER_TIMEOUT.as_secs_f64(),
                 self.cluster.node_names()[count - 1],
-                in_words(&other)
+                describe_outcome(&other)
             )),
         }
     }
 }
 
-fn in_words(outcome: &Outcome) -> String {
+fn describe_outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok(value) => format!("ended with `ok` and {value}"),
         Outcome::Fail { error } => format!("ended with `fail` ({error})"),
@@ -317,7 +318,7 @@ fn in_words(outcome: &Outcome) -> String {
     }
 }
 
-/// Between clients and a node: forwards everything, until it is told to lose replies.
+/// A TCP proxy in front of a node that can be told to drop replies.
 struct Proxy {
     address: SocketAddr,
     state: Arc<ProxyState>,
@@ -327,7 +328,7 @@ struct Proxy {
 #[derive(Debug, Default)]
 struct ProxyState {
     is_losing: AtomicBool,
-    /// Pieces that came from the node.
+    /// The number of chunks forwarded from the node.
     forwarded: AtomicU64,
     lost: AtomicU64,
 }
@@ -356,7 +357,7 @@ async fn forward(mut client: TcpStream, target: String, state: Arc<ProxyState>) 
     let Ok(mut node) = TcpStream::connect(target).await else { return };
     let (mut from_client, mut to_client) = client.split();
     let (mut from_node, mut to_node) = node.split();
-    // A greeting on a new connection is not a reply.
+    // A server greeting on a new connection is not a reply.
     let is_asked = AtomicBool::new(false);
     let requests = async {
         let mut buffer = vec![0; 1 << 16];

@@ -1,26 +1,26 @@
-//! [`Variables`]: what `{name}` stands for in a system's description, for one node.
+//! [`Variables`]: the values of `{name}` placeholders in a system description, for one node.
 //!
 //! | variable | value |
 //! | --- | --- |
 //! | `{node}`, `{number}` | the node's name, `n1`, and number, from 1 |
-//! | `{address}`, `{port}` | its IP address, and where clients reach it |
+//! | `{address}`, `{port}` | its IP address, and its client port |
 //! | `{first}` | the IP address of the first node |
-//! | `{nodes}`, `{majority}` | how many nodes there are, and how many are a majority |
-//! | `{directory}`, `{data}` | its directory, and the directory for what it must not lose |
+//! | `{nodes}`, `{majority}` | the cluster size and the quorum size |
+//! | `{directory}`, `{data}` | its directory, and the directory for its durable data |
 //! | `{program}` | the path of its program |
 //! | `{system}` | the directory of the description |
-//! | `{seed}` | a number of its own, from the seed of the run |
+//! | `{seed}` | a per-node seed, derived from the run's |
 //! | `{consistency}` | the isolation level that transactions must satisfy, or the guarantee of sessions |
 //! | `{clock-file}` | the file that changes its clock |
 //!
-//! The description adds its `options`, `lists` and `words`. What is unknown stays as it is: the commands of faults have variables of their
-//! own, and so have the requests of clients:
+//! The description adds its `options`, `lists` and `words`. Unknown placeholders are left unchanged, because fault
+//! commands and client requests have further variables. Those of requests are:
 //!
 //! | variable | value |
 //! | --- | --- |
 //! | `{key}` | the key of the operation |
-//! | `{value}` | what a write writes |
-//! | `{expected}`, `{new}` | what a compare-and-set expects, and what it writes |
+//! | `{value}` | the value of a write |
+//! | `{expected}`, `{new}` | the old and new values of a compare-and-set |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ use labrys_workloads::register::RegisterOp;
 
 use super::Description;
 
-const OF_NODES: [&str; 14] = [
+const NODE_VARIABLES: [&str; 14] = [
     "node",
     "number",
     "address",
@@ -46,7 +46,7 @@ const OF_NODES: [&str; 14] = [
     "clock-file",
 ];
 
-pub(super) const OF_OPERATIONS: [&str; 4] = ["key", "value", "expected", "new"];
+pub(super) const OPERATION_VARIABLES: [&str; 4] = ["key", "value", "expected", "new"];
 
 /// The variables of one node, or of one operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,8 +56,8 @@ pub struct Variables {
 }
 
 impl Variables {
-    /// The variables of an operation on `key`. `None` if it is a compare-and-set of a key that must not exist: it expects no value that a text could
-    /// have.
+    /// Returns the variables of an operation on `key`. Returns `None` for a compare-and-set that expects an absent key,
+    /// which has no text form.
     pub fn of_operation(key: &str, op: &RegisterOp) -> Option<Variables> {
         let mut variables = Variables::default();
         variables.set("key", key);
@@ -78,27 +78,27 @@ impl Variables {
         self.texts.insert(name.to_owned(), value.into());
     }
 
-    /// Sets a variable that stands for several words.
+    /// Sets a variable that expands to several arguments.
     pub fn set_words(&mut self, name: &str, words: &[String]) {
         let filled = self.fill_line(words);
         self.words.insert(name.to_owned(), filled);
     }
 
-    /// A text with its variables replaced. O(length × variables).
+    /// Expands the variables in `text`. O(length × variables).
     pub fn fill(&self, text: &str) -> String {
         let replace =
             |text: String, (name, value): (&String, &String)| text.replace(&format!("{{{name}}}"), value);
         self.texts.iter().fold(text.to_owned(), replace)
     }
 
-    /// A command line with its variables replaced. A word that is one of the `words` becomes these.
+    /// Expands the variables in a command line. An argument that consists of a `words` variable expands to several.
     pub fn fill_line(&self, line: &[String]) -> Vec<String> {
         let several =
             |word: &String| word.strip_prefix('{')?.strip_suffix('}').and_then(|name| self.words.get(name));
         line.iter().flat_map(|word| several(word).cloned().unwrap_or_else(|| vec![self.fill(word)])).collect()
     }
 
-    /// A value with all its texts and command lines filled in.
+    /// Expands the variables in all strings and command lines of `value`.
     pub fn fill_all(&self, value: toml::Value) -> toml::Value {
         match value {
             toml::Value::String(text) => self.fill(&text).into(),
@@ -116,13 +116,14 @@ impl Variables {
         }
     }
 
-    /// The names that a description can use.
+    /// Returns the variable names that a description can use.
     pub fn names_of(description: &Description) -> BTreeSet<String> {
         let own = description.options.keys().chain(description.lists.keys()).chain(description.words.keys());
-        own.cloned().chain(OF_NODES.map(str::to_owned)).collect()
+        own.cloned().chain(NODE_VARIABLES.map(str::to_owned)).collect()
     }
 
-    /// The first variable in `text` that is not known. Braces around anything but a name are none, nor is a shell's `${name}`.
+    /// Returns the first unknown variable in `text`. Ignores braces around anything but a name, and the shell's
+    /// `${name}`.
     pub fn unknown_in(text: &str, known: &BTreeSet<String>) -> Option<String> {
         let parts: Vec<&str> = text.split('{').collect();
         let opened = parts.windows(2).filter(|pair| !pair[0].ends_with('$')).map(|pair| pair[1]);
@@ -139,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_are_replaced_in_words_lines_and_tables_and_what_is_unknown_stays() {
+    fn known_variables_expand_and_unknown_ones_remain() {
         let mut variables = Variables::default();
         variables.set("node", "n1");
         variables.set_words("ask", &["ctl".to_owned(), "--of={node}".to_owned()]);

@@ -1,4 +1,4 @@
-//! Asking a [`Cluster`] until it is as it should be. Observed, with a deadline, never slept for.
+//! Polls a [`Cluster`] until it is ready, with a deadline.
 
 use std::future::Future;
 use std::time::{Duration, Instant};
@@ -8,16 +8,16 @@ use thiserror::Error;
 
 use super::{Cluster, Readiness};
 
-const BETWEEN_CHECKS: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Why nodes are not as they should be, in words. This may be the system's fault: a verdict is possible.
+/// Why the nodes are unhealthy. This may be the system's fault, so the run can still have a verdict.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct Unhealthy(pub(super) String);
 
-/// Prepares and starts all nodes, unless they run already, and waits until the system is ready.
+/// Prepares and starts all nodes, unless the cluster is attached, and waits until it is ready.
 pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()> {
-    if cluster.was_running {
+    if cluster.is_attached {
         return wait_until_ready(cluster, within).await;
     }
     for node in 0..cluster.node_names().len() {
@@ -35,27 +35,28 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
     wait_until_ready(cluster, within).await
 }
 
-/// Waits until clients can be let in.
+/// Waits until the cluster is ready for clients.
 pub async fn wait_until_ready(cluster: &Cluster, within: Duration) -> Result<()> {
     wait(cluster, "ready", within, || cluster.readiness()).await
 }
 
-/// Waits until the system is whole again. That it is not may be the system's fault: whoever checks the run has the observations for that.
+/// Waits until the cluster has recovered. A timeout may be the system's fault, which the checkers decide from the
+/// observations.
 pub async fn wait_until_recovered(cluster: &Cluster, within: Duration) -> Result<()> {
     wait(cluster, "recovered", within, || cluster.recovery()).await
 }
 
-async fn wait<F, Asked>(cluster: &Cluster, what: &'static str, within: Duration, ask: F) -> Result<()>
+async fn wait<F, Fut>(cluster: &Cluster, what: &'static str, within: Duration, ask: F) -> Result<()>
 where
-    F: Fn() -> Asked,
-    Asked: Future<Output = Result<Readiness>>,
+    F: Fn() -> Fut,
+    Fut: Future<Output = Result<Readiness>>,
 {
     let begin = Instant::now();
     loop {
         let Err(detail) = ask().await? else { return Ok(()) };
         if begin.elapsed() >= within {
             let (system, seconds) = (&cluster.system.name, begin.elapsed().as_secs_f64());
-            let fix = match cluster.was_running {
+            let fix = match cluster.is_attached {
                 true => "Check the addresses in hosts.toml and whether the nodes are running",
                 false => "Read the logs in nodes/ of the run directory",
             };
@@ -64,6 +65,6 @@ where
             );
             return Err(Unhealthy(words).into());
         }
-        tokio::time::sleep(BETWEEN_CHECKS).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

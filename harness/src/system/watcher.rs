@@ -1,7 +1,7 @@
-//! [`Watcher`]: a task for each node that asks it for its status again and again, and notes what is new.
+//! [`Watcher`]: one task per node that polls its status and records new observations.
 //!
-//! Digests are asked for at an index common to all nodes, which moves on with the slowest node that answers: two replicas can
-//! only be compared at the same index.
+//! Replicas can only be compared at the same index, so digests are requested at a common index that advances with the
+//! slowest responsive node.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,25 +19,25 @@ use super::{ClusterSignals, NodeStatus, Observation, Processes, StatusSource};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a node may take to answer before the look counts as missed.
+/// A poll without a response in this time counts as missed.
 const TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Between two common indices at which digests are compared.
+/// Minimum time between two digest comparisons.
 const DIGEST_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A node that has applied nothing for so long, while others have, is not waited for with a comparison: it may have been removed from the
-/// cluster.
-const STALLED_AFTER: Duration = Duration::from_millis(2000);
+/// Comparisons do not wait for a node that has applied nothing for this long while others have. It may have been
+/// removed from the cluster.
+const STALL_TIMEOUT: Duration = Duration::from_millis(2000);
 
-/// How old an answer may be and still count for whom a fault hits that is aimed at a leader, though the look after it was missed. Whether
-/// anybody leads is another question: who did not answer the last time is not known to.
-const FRESH_FOR: Duration = Duration::from_millis(1000);
+/// How long a status stays usable for targeting the leader, even after a missed poll. Triggers are stricter: they
+/// ignore a node that missed its last poll.
+const MAX_STATUS_AGE: Duration = Duration::from_millis(1000);
 
 pub(super) fn digest(node: &str, applied: u64, digest: String) -> Observation {
     Observation::Digest { node: node.to_owned(), applied, digest }
 }
 
-/// The last answer of a node.
+/// A node's last status.
 #[derive(Clone, Copy, Debug)]
 struct View {
     at: Instant,
@@ -46,29 +46,29 @@ struct View {
     applied: u64,
     /// The first and the last index of its log.
     log: (u64, u64),
-    /// When it had applied more than before.
-    moved_at: Instant,
-    /// No look has been missed since.
+    /// When `applied` last changed.
+    advanced_at: Instant,
+    /// Whether the latest poll succeeded.
     answers: bool,
 }
 
 struct Shared {
     views: Mutex<Vec<Option<View>>>,
-    /// The newest term in which anybody was known to lead, by himself or by others.
+    /// The highest term known to have had a leader.
     newest_term_led: AtomicU64,
-    /// In a system without terms: the node that began to lead last.
+    /// In a system without terms, the node that most recently became the leader.
     primary: Mutex<Option<usize>>,
     seen: Mutex<Vec<Observation>>,
     failure: Mutex<Option<anyhow::Error>>,
-    /// The common index; 0: none yet.
+    /// The common index for digests, or 0 if there is none yet.
     compare_at: AtomicU64,
     compare_at_moved: Mutex<Instant>,
-    /// Of which nodes' daemons the end is known: node, number, start.
+    /// The exits already reported, as (node, PID, start time).
     exits_reported: Mutex<BTreeSet<(usize, i32, u64)>>,
 }
 
 impl Shared {
-    fn note_exits(&self, node: usize, exits: Vec<(ProcessIdentity, Observation)>) {
+    fn record_exits(&self, node: usize, exits: Vec<(ProcessIdentity, Observation)>) {
         let mut reported = lock(&self.exits_reported);
         for (process, exit) in exits {
             if reported.insert((node, process.pid, process.start_ticks)) {
@@ -85,9 +85,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Starts the tasks, on the runtime of the caller.
-    ///
-    /// `sources` are the nodes' statuses, where they have one. Notes the nodes' clocks where they are to be observed.
+    /// Spawns the tasks on the current runtime. `sources` has each node's status source, if it has one.
     pub(super) fn start(
         processes: &Arc<Processes>,
         names: &[String],
@@ -119,17 +117,17 @@ impl Watcher {
         Watcher { shared, _tasks: tasks }
     }
 
-    /// What is new since the last call.
-    pub(super) fn take_seen(&self) -> Result<Vec<Observation>> {
+    /// Takes the observations made since the last call.
+    pub(super) fn take_observations(&self) -> Result<Vec<Observation>> {
         match lock(&self.shared.failure).take() {
             Some(failure) => Err(failure),
             None => Ok(std::mem::take(&mut *lock(&self.shared.seen))),
         }
     }
 
-    /// Notes ends of daemons that somebody else has looked up.
-    pub(super) fn note_exits(&self, node: usize, exits: Vec<(ProcessIdentity, Observation)>) {
-        self.shared.note_exits(node, exits);
+    /// Records exits that the caller has looked up, skipping duplicates.
+    pub(super) fn record_exits(&self, node: usize, exits: Vec<(ProcessIdentity, Observation)>) {
+        self.shared.record_exits(node, exits);
     }
 
     pub(super) fn signals(&self, names: &[String]) -> ClusterSignals {
@@ -140,15 +138,16 @@ impl Watcher {
         }
     }
 
-    /// Who claims to lead, the newest term first.
+    /// Returns the nodes that claim to be the leader, highest term first.
     pub(super) fn primaries(&self, names: &[String]) -> Vec<String> {
         primaries_among(&lock(&self.shared.views), names, Instant::now())
     }
 }
 
-/// What faults can wait for, as the nodes say that answered when they were asked last. A follower whose log ends before the leader's begins is sent a snapshot.
+/// Computes trigger signals from the nodes that responded to their last poll. A follower whose log ends before the
+/// leader's begins must be receiving a snapshot.
 fn signals_among(views: &[Option<View>], names: &[String], now: Instant) -> ClusterSignals {
-    let is_fresh = |view: &View| view.answers && now.saturating_duration_since(view.at) <= FRESH_FOR;
+    let is_fresh = |view: &View| view.answers && now.saturating_duration_since(view.at) <= MAX_STATUS_AGE;
     let known = views.iter().zip(names).filter_map(|(view, name)| Some(((*view)?, name)));
     let fresh: Vec<(View, &String)> = known.filter(|(view, _)| is_fresh(view)).collect();
     let leading = fresh.iter().filter(|(view, _)| view.leads).max_by_key(|(view, _)| view.term);
@@ -161,20 +160,20 @@ fn signals_among(views: &[Option<View>], names: &[String], now: Instant) -> Clus
 }
 
 fn primaries_among(views: &[Option<View>], names: &[String], now: Instant) -> Vec<String> {
-    let is_fresh = |view: &View| now.saturating_duration_since(view.at) <= FRESH_FOR;
+    let is_fresh = |view: &View| now.saturating_duration_since(view.at) <= MAX_STATUS_AGE;
     let known = views.iter().zip(names).filter_map(|(view, name)| Some((view.as_ref()?, name)));
     let mut leading: Vec<(&View, &String)> = known.filter(|(view, _)| view.leads && is_fresh(view)).collect();
     leading.sort_by_key(|(view, name)| (std::cmp::Reverse(view.term), *name));
     leading.into_iter().map(|(_, name)| name.clone()).collect()
 }
 
-/// What the slowest node has applied of those that answer, but for those that have stood still while others went on.
+/// Returns the lowest applied index among responsive nodes, ignoring those that have stalled while others advanced.
 fn slowest_among(views: &[Option<View>], now: Instant) -> Option<u64> {
     let age = |moment: Instant| now.saturating_duration_since(moment);
-    let fresh = || views.iter().flatten().filter(|view| age(view.at) <= FRESH_FOR);
+    let fresh = || views.iter().flatten().filter(|view| age(view.at) <= MAX_STATUS_AGE);
     let furthest = fresh().map(|view| view.applied).max()?;
-    let goes_on = |view: &&View| view.applied == furthest || age(view.moved_at) <= STALLED_AFTER;
-    fresh().filter(goes_on).map(|view| view.applied).min()
+    let is_active = |view: &&View| view.applied == furthest || age(view.advanced_at) <= STALL_TIMEOUT;
+    fresh().filter(is_active).map(|view| view.applied).min()
 }
 
 struct Watch {
@@ -208,12 +207,12 @@ impl Watch {
             let node = self.node;
             let found = tokio::task::spawn_blocking(move || exits_with_log(&processes, node)).await;
             match found {
-                Ok(Ok(exits)) => self.shared.note_exits(self.node, exits),
+                Ok(Ok(exits)) => self.shared.record_exits(self.node, exits),
                 Ok(Err(error)) => {
                     lock(&self.shared.failure).get_or_insert(error);
                     return;
                 }
-                // The runtime is going down.
+                // The runtime is shutting down.
                 Err(_) => return,
             }
         }
@@ -223,20 +222,21 @@ impl Watch {
         let leads = status.leads();
         let (at, applied) = (Instant::now(), status.applied);
         let last = lock(&self.shared.views)[self.node];
-        let moved_at = last.filter(|last| last.applied == applied).map_or(at, |last| last.moved_at);
+        let advanced_at = last.filter(|last| last.applied == applied).map_or(at, |last| last.advanced_at);
         let (term, log) = (status.term, status.log);
         lock(&self.shared.views)[self.node] =
-            Some(View { at, leads, term, applied, log, moved_at, answers: true });
+            Some(View { at, leads, term, applied, log, advanced_at, answers: true });
         self.shared.newest_term_led.fetch_max(status.newest_term_led, Ordering::Relaxed);
         let mut seen = Vec::new();
         let clock = self.clock.as_mut().zip(status.uptime_ms);
-        let offset_us = clock.and_then(|(clock, uptime_ms)| clock.see(at, uptime_ms));
+        let offset_us = clock.and_then(|(clock, uptime_ms)| clock.update(at, uptime_ms));
         seen.extend(offset_us.map(|offset_us| Observation::Clock { node: self.name.clone(), offset_us }));
-        // Also leaderships that were over before we looked. A system without terms has none to compare.
+        // Include leaderships that ended between polls. Term 0 means that the system has no terms.
         let now = leads.then_some(status.term);
         let led = now.into_iter().chain(status.led_terms).filter(|term| *term > 0);
         seen.extend(led.map(|term| Observation::Leader { node: self.name.clone(), term }));
-        // A command that asks a node fails also if that is only paused. And in a split, two nodes lead for long.
+        // Report only changes of the leader: a `leads` command also fails while a node is merely paused, and in a split
+        // brain two nodes lead for a long time.
         let begins_to_lead = leads && term == 0 && !last.is_some_and(|last| last.leads);
         if begins_to_lead && lock(&self.shared.primary).replace(self.node) != Some(self.node) {
             seen.push(Observation::Primary { node: self.name.clone() });
@@ -249,7 +249,7 @@ impl Watch {
         self.move_common_index();
     }
 
-    /// To where the slowest of the nodes that answer is.
+    /// Advances the common index to that of the slowest responsive node.
     fn move_common_index(&self) {
         let mut moved = lock(&self.shared.compare_at_moved);
         if moved.elapsed() < DIGEST_INTERVAL {
@@ -262,7 +262,7 @@ impl Watch {
     }
 }
 
-/// The ends of a node's daemons. The log is read only if there are any, and its end shown only for those not intended.
+/// Returns the exits of a node's daemons. Unexpected ones include the tail of the log, which is read only then.
 pub(super) fn exits_with_log(
     processes: &Processes,
     node: usize,
@@ -276,7 +276,7 @@ pub(super) fn exits_with_log(
         node: name.to_owned(),
         status: exit.status(),
         expected: exit.expected,
-        environment: processes.environments_fault(exit).map(str::to_owned),
+        environment: processes.environment_cause(exit).map(str::to_owned),
         log: if exit.expected { Vec::new() } else { last_lines(&log) },
         log_file: (!exit.expected).then(|| format!("nodes/{name}/{log_file}")),
     };
@@ -287,9 +287,9 @@ pub(super) fn exits_with_log(
 mod tests {
     use super::*;
 
-    /// A follower's in term 4.
+    /// Returns the status of a follower in term 4.
     fn view(at: Instant) -> View {
-        View { at, leads: false, term: 4, applied: 0, log: (0, 0), moved_at: at, answers: true }
+        View { at, leads: false, term: 4, applied: 0, log: (0, 0), advanced_at: at, answers: true }
     }
 
     fn names() -> Vec<String> {
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_of_the_newest_term_comes_first_and_old_answers_do_not_count() {
+    fn leaders_are_sorted_by_term_and_stale_ones_ignored() {
         let now = Instant::now();
         let of = |leads, term, age_ms| {
             let at = now - Duration::from_millis(age_ms);
@@ -312,7 +312,7 @@ mod tests {
         let now = Instant::now();
         let ago = |ms| now - Duration::from_millis(ms);
         let of = |applied, age_ms, unchanged_ms| {
-            Some(View { applied, moved_at: ago(unchanged_ms), ..view(ago(age_ms)) })
+            Some(View { applied, advanced_at: ago(unchanged_ms), ..view(ago(age_ms)) })
         };
         let slow = [of(90, 0, 100), of(70, 0, 1_900), None];
         assert_eq!(slowest_among(&slow, now), Some(70));
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_in_flight_while_the_log_of_a_follower_ends_before_that_of_the_leader_begins() {
+    fn a_follower_behind_the_leaders_log_implies_a_snapshot() {
         let now = Instant::now();
         let with = |follower: (u64, u64)| {
             let leader = View { leads: true, log: (100, 120), ..view(now) };
@@ -338,12 +338,12 @@ mod tests {
     }
 
     #[test]
-    fn there_is_no_leader_as_soon_as_the_last_one_does_not_answer() {
+    fn a_missed_poll_clears_the_leader_signal() {
         let now = Instant::now();
         let views = |answers| [View { leads: true, answers, ..view(now) }, view(now)].map(Some);
         assert_eq!(signals_among(&views(true), &names(), now).leader, Some(("n1".to_owned(), 4)));
         assert_eq!(signals_among(&views(false), &names(), now).leader, None);
-        // A fault that is aimed at a leader hits the one who led a moment ago.
+        // A fault that targets the leader still hits the most recent one.
         assert_eq!(primaries_among(&views(false), &names(), now), ["n1"]);
     }
 }

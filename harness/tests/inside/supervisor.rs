@@ -1,4 +1,4 @@
-//! The isolation itself: what is inside, what is relayed, and that nothing is left.
+//! Tests of the supervisor: the namespaces, the relaying of signals and exit codes, and cleanup.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -7,10 +7,9 @@ use std::process::Command;
 
 use labrys_harness::doctor::examine;
 use labrys_nemesis::DaemonSpec;
+use labrys_testbed::lifecycle::ORPHANS_FILE;
 use labrys_testbed::probe::{Diagnosis, ProbeStatus};
-use labrys_testbed::supervisor::{
-    MARKER_VARIABLE, Namespaces, ORPHANS_FILE, TestNamespaces, namespace_inode,
-};
+use labrys_testbed::supervisor::{MARKER_VARIABLE, Namespaces, TestNamespaces, namespace_inode};
 use labrys_testbed::{Liveness, NetnsTestbed, TestbedIdentity};
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{Pid, getpgrp};
@@ -34,7 +33,7 @@ pub const CASES: &[Case] = &[
     ("a_testbed_can_be_ended_from_outside_any_number_of_times", a_testbed_can_be_ended_from_outside),
 ];
 
-/// What root has no need of.
+/// Tests that do not apply to root.
 pub const CASES_OF_ORDINARY_USERS: &[Case] =
     &[("forbidden_user_namespaces_are_explained", forbidden_user_namespaces_are_explained)];
 
@@ -111,9 +110,9 @@ fn die(_: &TestNamespaces, arguments: &[String]) -> Result {
 fn ctrl_c_reaches_the_harness_once(identity: Identity) -> Result {
     let mut running = Scenario::new(identity, "count_signals", &[]).start()?;
     let group = running.line()?;
-    // A group that is led by a process outside would be 0.
+    // The group would read as 0 if its leader were outside the PID namespace.
     same("the harness's process group, led by init", group, "1".to_owned())?;
-    // What the terminal does: the signal goes to every process of the group in the foreground, the supervisor's.
+    // Like a terminal, signal the whole foreground process group, which is the supervisor's.
     killpg(Pid::from_raw(running.pid()), Signal::SIGINT)?;
     same("first signal", running.line()?, "SIGINT".to_owned())?;
     running.signal(Signal::SIGTERM)?;
@@ -121,7 +120,7 @@ fn ctrl_c_reaches_the_harness_once(identity: Identity) -> Result {
     same("exit code", running.finish()?.code, Some(7))
 }
 
-/// Prints the process group, then each signal that arrives, and ends with 7 at SIGTERM.
+/// Prints its process group and then each signal. Exits with 7 on SIGTERM.
 fn count_signals(_: &TestNamespaces, _: &[String]) -> Result {
     let signals: SigSet = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP].into_iter().collect();
     signals.thread_block()?;
@@ -136,7 +135,7 @@ fn count_signals(_: &TestNamespaces, _: &[String]) -> Result {
 }
 
 fn an_ignored_hangup_is_not_forwarded(identity: Identity) -> Result {
-    // Scenarios inherit what is ignored, as from `nohup`.
+    // Ignored signals are inherited, as under `nohup`.
     let mut running = Scenario::new(identity, "count_signals", &[]).ignoring_hangup().start()?;
     running.line()?;
     running.signal(Signal::SIGHUP)?;
@@ -164,7 +163,8 @@ fn forbidden_user_namespaces_are_explained(identity: Identity) -> Result {
     contains(&printed, "sudo sysctl -w user.max_user_namespaces=")
 }
 
-/// The limit is per user namespace, so it can be set to 0 in ours; a process there without capabilities is an ordinary user.
+/// The limit is per user namespace, so we can set it to 0 in ours. A child without capabilities then acts as an
+/// ordinary user.
 fn without_user_namespaces(_: &TestNamespaces, _: &[String]) -> Result {
     std::fs::write("/proc/sys/user/max_user_namespaces", "0")?;
     let output = Command::new("setpriv")
@@ -196,7 +196,7 @@ fn the_doctor_tests_every_requirement(identity: Identity) -> Result {
     }
     let is_any_not_tested = diagnosis.probes.iter().any(|probe| probe.status == ProbeStatus::NotTested);
     same("a probe was not tested inside", is_any_not_tested, false)?;
-    // The testbed's tests need it, too, so it is there where these are run.
+    // The testbed tests need iptables too, so it must be installed.
     same("iptables", status("iptables"), Some(ProbeStatus::Ok))
 }
 
@@ -218,7 +218,7 @@ fn orphans_are_reaped_and_noted(identity: Identity) -> Result {
 }
 
 fn leave_orphans(_: &TestNamespaces, _: &[String]) -> Result {
-    // The shell in the middle ends at once; its child waits until the shell is gone, and then ends with 7.
+    // The outer shell exits immediately. Its child waits for that, and then exits with 7.
     let script = "sh -c 'while [ -e /proc/$0 ]; do :; done; exit 7' $$ & exit 0";
     let status = Command::new("sh").args(["-c", script]).status()?;
     same("the shell's exit", status.code(), Some(0))?;
@@ -232,7 +232,7 @@ fn leave_orphans(_: &TestNamespaces, _: &[String]) -> Result {
     eventually("nothing but init and this process is left", || processes().is_ok_and(|all| all.len() == 2))
 }
 
-/// Which process is killed.
+/// The process to kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
     Supervisor,
@@ -240,7 +240,7 @@ enum Victim {
     Harness,
 }
 
-/// What a parked scenario tells: which testbed it has, and who it is inside.
+/// The output of the `park` scenario: its testbed's identity and its PIDs inside.
 #[derive(Serialize, Deserialize)]
 struct Parked {
     identity: TestbedIdentity,
@@ -248,7 +248,7 @@ struct Parked {
     daemon_pid_inside: i32,
 }
 
-/// Builds a testbed with a rule, a mount and a daemon, says so, and waits to be killed.
+/// Builds a testbed with an iptables rule, a mount and a daemon, prints [`Parked`], and waits to be killed.
 fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let directory = arguments.first().ok_or("no directory")?;
     let testbed = NetnsTestbed::build(namespaces, 3, &Path::new(directory).join("nodes"))?;
@@ -278,7 +278,7 @@ fn park(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     }
 }
 
-/// A process by number and start time, and the namespaces that it holds.
+/// A process in the testbed, with its PIDs outside and inside.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Seen {
     pid: i32,
@@ -310,7 +310,7 @@ fn kill_leaves_nothing(identity: Identity, victim: Victim) -> Result {
     };
     kill(Pid::from_raw(target), Signal::SIGKILL)?;
 
-    // First this: whoever were left would hold the pipes that are read to their end below.
+    // Check this first: a survivor would hold the pipes open, and `finish` would hang.
     eventually("every process of the testbed is gone", || {
         before.iter().all(|seen| start_ticks(seen.pid).as_ref() != Some(&seen.start_ticks))
     })?;
@@ -329,7 +329,7 @@ fn kill_leaves_nothing(identity: Identity, victim: Victim) -> Result {
     eventually("the testbed is gone", || {
         parked.identity.liveness().is_ok_and(|state| state == Liveness::Gone)
     })?;
-    eventually("nobody from that time holds its namespaces", || {
+    eventually("no process holds its namespaces", || {
         holders(&parked.identity, &before).is_ok_and(|holders| holders.is_empty())
     })?;
     same("a mount is left", mounts_below(&directory_name)?, 0)?;
@@ -348,7 +348,7 @@ fn a_testbed_can_be_ended_from_outside(identity: Identity) -> Result {
     same("the daemon is named among the others", names.contains(&"sleep"), true)?;
     same("init is a child of the supervisor", parent_of(init.pid)?, running.pid())?;
 
-    // The same inode at another time, or in another boot, is another testbed.
+    // The same inode with another start time or boot ID is a different testbed.
     let later =
         TestbedIdentity { init_start_ticks: parked.identity.init_start_ticks + 1, ..parked.identity.clone() };
     let rebooted = TestbedIdentity { boot_id: "another".to_owned(), ..parked.identity.clone() };
@@ -397,8 +397,8 @@ fn members(identity: &TestbedIdentity) -> Result<BTreeSet<Seen>> {
     Ok(members)
 }
 
-/// Processes that hold one of the testbed's namespaces, as their own or as an open file. Those that started after the
-/// testbed's last process are left out: the kernel uses inode numbers again.
+/// Returns the processes that are in one of the testbed's namespaces or hold it open. Ignores those started after the
+/// testbed's last process, because the kernel reuses inode numbers.
 fn holders(identity: &TestbedIdentity, before: &BTreeSet<Seen>) -> Result<Vec<i32>> {
     let ticks = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
     let last_start = before.iter().map(|seen| ticks(&seen.start_ticks)).max().unwrap_or(0);
@@ -425,7 +425,7 @@ fn holders(identity: &TestbedIdentity, before: &BTreeSet<Seen>) -> Result<Vec<i3
     Ok(holders)
 }
 
-/// The devices of a testbed, as far as they are in this process's own network.
+/// Returns the testbed devices that exist in this process's network namespace.
 fn host_devices() -> Result<Vec<String>> {
     let devices = std::fs::read_to_string("/proc/self/net/dev")?;
     let names =

@@ -235,7 +235,7 @@ fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let later = TestbedIdentity { init_start_ticks: identity.init_start_ticks + 1, ..identity.clone() };
     let other = NetnsTestbedConfig { identity: later, ..testbed.config().clone() };
     let refused = hosts_from(&other).err().ok_or("hosts of another testbed")?;
-    contains(refused, "of another testbed")
+    contains(refused, "belongs to a different testbed")
 }
 
 fn share_as_nemesis(_: &TestNamespaces, arguments: &[String]) -> Result {

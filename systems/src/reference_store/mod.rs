@@ -247,15 +247,15 @@ mod tests {
         };
         let exits: Exits = description().exits;
         for exit in [Exit::Success, Exit::Usage, Listen, DataDir, DiskFull, DiskFailed, Exit::System] {
-            assert!(exits.environments_fault(exit as i32).is_some(), "{exit:?}");
+            assert!(exits.environment_cause(exit as i32).is_some(), "{exit:?}");
         }
         for exit in [Other, Corrupt, InvariantBroken, Panicked] {
-            assert_eq!(exits.environments_fault(exit as i32), None, "{exit:?}");
+            assert_eq!(exits.environment_cause(exit as i32), None, "{exit:?}");
         }
         for exit in [DataDir, Corrupt, DiskFull, DiskFailed] {
-            assert!(exits.may_be_by_disk(exit as i32), "{exit:?}");
+            assert!(exits.allows_disk_exit(exit as i32), "{exit:?}");
         }
-        assert!(!exits.may_be_by_disk(Panicked as i32));
+        assert!(!exits.allows_disk_exit(Panicked as i32));
         assert_eq!(exits.ordered, [Failpoint as i32]);
     }
 

@@ -1,8 +1,8 @@
-//! [`Agents`]: the agents of all nodes as one nemesis. A fault goes to all agents at once, each of which does what is to be done
-//! on its own node, if anything is (link faults are a matter of both their ends); what they say is put together.
+//! [`Agents`] broadcasts each fault to all agents in parallel and merges their reports. Each agent applies the part
+//! that concerns its own node; a link fault concerns both ends.
 //!
-//! It keeps a journal on this machine as well: which machines the run has, and what may be applied on them, for `labrys heal` and for
-//! people. What an agent needs to undo is in its own.
+//! A local journal records the run's machines and the faults that may be applied, for `labrys heal` and for people. The
+//! state needed to undo a fault is in each agent's own journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,29 +14,29 @@ use labrys_nemesis::{
 };
 
 use super::connection::AgentConnection;
-use super::protocol::{Answer, Work};
+use super::protocol::{Response, Work};
 use crate::FaultLink;
 
 /// The agents of all nodes, acting as one nemesis.
 pub struct Agents {
     agents: BTreeMap<String, AgentConnection>,
     journal: Journal,
-    /// On which nodes a fault is known to its agent, or may be.
+    /// For each fault, the nodes on which it may be applied.
     applied: BTreeMap<u64, BTreeSet<String>>,
 }
 
-/// What an agent says to a request about faults.
-type Said = Result<Vec<FaultReport>, Refusal>;
+/// One agent's response to a nemesis request.
+type AgentResult = Result<Vec<FaultReport>, AgentFailure>;
 
-/// Or does not say.
-struct Refusal {
+/// An error response, or a missing one.
+struct AgentFailure {
     failure: Failure,
-    /// A fault that was to be applied may be on its node.
-    may_be_there: bool,
+    /// Whether the fault may have been applied on the node regardless.
+    may_be_applied: bool,
 }
 
 impl Agents {
-    /// These agents, with a journal that says how to reach them again.
+    /// Opens the local journal, which records `testbed` so that `labrys heal` can reach the agents again.
     pub(crate) fn new(
         agents: impl IntoIterator<Item = AgentConnection>,
         run_tag: &RunTag,
@@ -48,13 +48,13 @@ impl Agents {
         Ok(Agents { agents, journal, applied: BTreeMap::new() })
     }
 
-    /// What is known of a fault on nodes whose agent had died: the next one has undone it there, without being asked.
+    /// Adds evidence from nodes whose agent died: its successor has already undone the fault there.
     fn add_early_ends(&self, nodes: &BTreeSet<String>, report: &mut FaultReport) {
         for (node, agent) in self.agents.iter().filter(|(node, _)| nodes.contains(*node)) {
             let Some((known, earlier)) = agent.ended_early(report.fault_id) else { continue };
             merge(report, known);
             let effect = Effect::EndedEarly {
-                by: "the next agent, because the one that had applied it had exited".to_owned(),
+                by: "a restarted agent, because the agent that applied the fault had exited".to_owned(),
                 earlier_ms: u64::try_from(earlier.as_millis()).unwrap_or(u64::MAX),
             };
             report.evidence.extend([Observation { node: node.clone(), effect }]);
@@ -62,34 +62,40 @@ impl Agents {
     }
 
     fn journal(&mut self, entry: &Entry) -> Result<(), ClientError> {
-        self.journal.append(entry).map_err(|error| refused(format!("it could not be journalled: {error}")))
+        self.journal.append(entry).map_err(|error| refused(format!("cannot write the journal: {error}")))
     }
 
     fn all(&self) -> BTreeSet<String> {
         self.agents.keys().cloned().collect()
     }
 
-    /// All at once; the answers in the order of the nodes.
-    fn ask(&self, nodes: &BTreeSet<String>, step: Step, request: &Request) -> Vec<(String, Said)> {
+    /// Sends `request` to `nodes` in parallel. Returns the responses in node order.
+    fn broadcast(
+        &self,
+        nodes: &BTreeSet<String>,
+        step: Step,
+        request: &Request,
+    ) -> Vec<(String, AgentResult)> {
         std::thread::scope(|threads| {
-            let asking: Vec<_> = self
+            let requests: Vec<_> = self
                 .agents
                 .iter()
                 .filter(|(node, _)| nodes.contains(*node))
                 .map(|(node, agent)| {
-                    let ask = move || said(node, step, agent.call(Work::Nemesis(request.clone())));
-                    (node.clone(), threads.spawn(ask))
+                    let broadcast =
+                        move || parse_response(node, step, agent.call(Work::Nemesis(request.clone())));
+                    (node.clone(), threads.spawn(broadcast))
                 })
                 .collect();
-            let panicked = || Err(unknown("the asking thread panicked".to_owned()));
-            asking
+            let panicked = || Err(unknown("the request thread panicked".to_owned()));
+            requests
                 .into_iter()
-                .map(|(node, asked)| (node, asked.join().unwrap_or_else(|_| panicked())))
+                .map(|(node, thread)| (node, thread.join().unwrap_or_else(|_| panicked())))
                 .collect()
         })
     }
 
-    /// On all its nodes; where one of them cannot, it is undone on the others.
+    /// Applies a fault on all its nodes. If any node fails, the fault is undone on the others.
     pub(super) fn apply(
         &mut self,
         fault_id: u64,
@@ -97,18 +103,19 @@ impl Agents {
     ) -> Result<FaultReport, ClientError> {
         self.journal(&Entry::Intent { fault_id, resolved: resolved.clone() })?;
         let all = self.all();
-        let said = self.ask(&all, Step::Apply, &Request::Apply { fault_id, resolved: resolved.clone() });
-        let has_it = |said: &Said| said.as_ref().map_or_else(|refusal| refusal.may_be_there, |_| true);
-        let on_nodes = said.iter().filter(|(_, said)| has_it(said)).map(|(node, _)| node.clone());
+        let result =
+            self.broadcast(&all, Step::Apply, &Request::Apply { fault_id, resolved: resolved.clone() });
+        let is_applied =
+            |result: &AgentResult| result.as_ref().map_or_else(|error| error.may_be_applied, |_| true);
+        let on_nodes = result.iter().filter(|(_, result)| is_applied(result)).map(|(node, _)| node.clone());
         self.applied.insert(fault_id, on_nodes.collect());
-        let (report, failures) = gather(fault_id, said);
+        let (report, failures) = merge_results(fault_id, result);
         if failures.is_empty() {
             self.journal(&Entry::Applied { fault_id, evidence: report.evidence.clone() })?;
             return Ok(report);
         }
         let undone = self.undo(fault_id);
-        let ending =
-            if undone.is_ok() { "it has been undone on all nodes" } else { "nor could it be undone" };
+        let ending = if undone.is_ok() { "it was undone on all nodes" } else { "undoing it failed too" };
         Err(ClientError::Refused(Failure {
             message: format!(
                 "fault {fault_id} ({resolved}) could not be applied; {ending}: {}",
@@ -123,8 +130,8 @@ impl Agents {
         let Some(nodes) = self.applied.get(&fault_id).cloned() else {
             return Ok(FaultReport { fault_id, ..FaultReport::default() });
         };
-        let said = self.ask(&nodes, Step::Undo, &Request::Undo { fault_id });
-        let (mut report, failures) = gather(fault_id, said);
+        let result = self.broadcast(&nodes, Step::Undo, &Request::Undo { fault_id });
+        let (mut report, failures) = merge_results(fault_id, result);
         self.add_early_ends(&nodes, &mut report);
         if failures.is_empty() {
             self.applied.remove(&fault_id);
@@ -139,13 +146,13 @@ impl Agents {
     }
 
     pub(super) fn undo_all(&mut self) -> Result<Vec<FaultReport>, ClientError> {
-        let said = self.ask(&self.all(), Step::Undo, &Request::UndoAll);
+        let result = self.broadcast(&self.all(), Step::Undo, &Request::UndoAll);
         let mut known: Vec<FaultReport> = Vec::new();
-        // All that is applied, if an agent cannot say what of it is on its node.
+        // If an agent cannot list the faults it left behind, all faults on its node count as left behind.
         let mut left_behind: BTreeSet<u64> = BTreeSet::new();
         let mut failures = Vec::new();
-        for (node, said) in said {
-            known.extend(said.unwrap_or_else(|Refusal { failure, .. }| {
+        for (node, result) in result {
+            known.extend(result.unwrap_or_else(|AgentFailure { failure, .. }| {
                 let on_node =
                     self.applied.iter().filter(|(_, nodes)| nodes.contains(&node)).map(|(id, _)| *id);
                 let is_left = |id: &u64| failure.left_behind.is_empty() || failure.left_behind.contains(id);
@@ -173,17 +180,17 @@ impl Agents {
             return Ok(reports.into_values().collect());
         }
         Err(ClientError::Refused(Failure {
-            message: format!("not everything could be undone: {}", failures.join("; ")),
+            message: format!("some faults could not be undone: {}", failures.join("; ")),
             faults: reports.into_values().collect(),
             left_behind: left_behind.into_iter().collect(),
         }))
     }
 
-    /// Each agent learns of all, as each is told of faults on several nodes.
+    /// Sends all daemon specs to every agent, because every agent receives multi-node faults.
     pub(super) fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
-        let said = self.ask(&self.all(), Step::Apply, &Request::SetDaemons { daemons });
-        let failed = said.into_iter().find_map(|(node, said)| Some((node, said.err()?)));
-        failed.map_or(Ok(()), |(node, refusal)| Err(refused(format!("{node}: {}", refusal.failure))))
+        let result = self.broadcast(&self.all(), Step::Apply, &Request::SetDaemons { daemons });
+        let failed = result.into_iter().find_map(|(node, result)| Some((node, result.err()?)));
+        failed.map_or(Ok(()), |(node, error)| Err(refused(format!("{node}: {}", error.failure))))
     }
 }
 
@@ -197,33 +204,37 @@ impl FaultLink for Agents {
         }
     }
 
-    /// They undo everything, and end, with their testbed.
+    /// Does nothing: the agents undo their faults and exit when the testbed is torn down.
     fn finish(self: Box<Self>, _: Duration) -> std::io::Result<()> {
         Ok(())
     }
 }
 
-fn said(node: &str, step: Step, answer: Result<Answer, super::connection::NoAnswer>) -> Said {
+fn parse_response(
+    node: &str,
+    step: Step,
+    answer: Result<Response, super::connection::CallError>,
+) -> AgentResult {
     match answer {
-        Ok(Answer::Nemesis(outcome)) => outcome.map_err(|failure| {
-            let may_be_there = !failure.left_behind.is_empty();
-            Refusal { failure, may_be_there }
+        Ok(Response::Nemesis(outcome)) => outcome.map_err(|failure| {
+            let may_be_applied = !failure.left_behind.is_empty();
+            AgentFailure { failure, may_be_applied }
         }),
-        Ok(other) => Err(unknown(format!("it answered {other:?}"))),
-        Err(no_answer) => {
-            let detail = no_answer.to_string();
+        Ok(other) => Err(unknown(format!("unexpected response: {other:?}"))),
+        Err(call_error) => {
+            let detail = call_error.to_string();
             let failure = NodeFailure { node: node.to_owned(), step, detail: detail.clone() };
             let faults = vec![FaultReport { failures: vec![failure], ..FaultReport::default() }];
-            Err(Refusal {
+            Err(AgentFailure {
                 failure: Failure { message: detail, faults, left_behind: Vec::new() },
-                may_be_there: true,
+                may_be_applied: true,
             })
         }
     }
 }
 
-fn unknown(message: String) -> Refusal {
-    Refusal { failure: plain(message), may_be_there: true }
+fn unknown(message: String) -> AgentFailure {
+    AgentFailure { failure: plain(message), may_be_applied: true }
 }
 
 fn plain(message: String) -> Failure {
@@ -234,12 +245,12 @@ fn refused(message: String) -> ClientError {
     ClientError::Refused(plain(message))
 }
 
-/// One report out of those of several nodes, and what failed on which.
-fn gather(fault_id: u64, said: Vec<(String, Said)>) -> (FaultReport, Vec<String>) {
+/// Merges the nodes' reports into one, and lists the errors by node.
+fn merge_results(fault_id: u64, result: Vec<(String, AgentResult)>) -> (FaultReport, Vec<String>) {
     let mut report = FaultReport { fault_id, ..FaultReport::default() };
     let mut failures = Vec::new();
-    for (node, said) in said {
-        let faults = said.unwrap_or_else(|Refusal { failure, .. }| {
+    for (node, result) in result {
+        let faults = result.unwrap_or_else(|AgentFailure { failure, .. }| {
             failures.push(format!("{node}: {}", failure.message));
             failure.faults
         });

@@ -1,8 +1,8 @@
-//! [`attach`]: the end of a connection on the machine. Finds the agent of a directory, or starts it, and copies bytes between it
-//! and the connection until either goes.
+//! [`attach`]: the remote end of a connection. Finds or starts the agent of a directory, and relays bytes until either
+//! side closes.
 //!
-//! The agent gets the listening socket as its standard input, so that there is no moment in which it could be missed: who connects
-//! waits in the socket's queue until the agent takes him.
+//! The agent receives the listening socket as its standard input, so there is no window in which it is not listening:
+//! connections wait in the backlog until it accepts them.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};
@@ -18,22 +18,24 @@ use rustix::event::{PollFd, PollFlags, poll};
 
 use super::{LOG, SOCKET};
 
-/// How long somebody may take to take the agent's last words.
-const FINAL_OUTPUT_WITHIN: Duration = Duration::from_secs(2);
+/// Time allowed for flushing the agent's final output.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Copies bytes between standard input and output and the agent of `directory`, until one of them ends. `serve` are the arguments
-/// with which this very program is an agent whose listening socket is its standard input.
+/// Relays standard input and output to the agent of `directory` until either side closes.
+///
+/// If there is no agent, starts this executable with the arguments `serve` and the listening socket as its standard
+/// input.
 pub fn attach(directory: &Path, serve: &[String]) -> Result<()> {
     let stream = find_or_start(directory, serve)?;
     let owned = |fd: std::os::fd::BorrowedFd<'_>| fd.try_clone_to_owned().map(File::from);
     let (input, output) = (owned(std::io::stdin().as_fd()), owned(std::io::stdout().as_fd()));
-    let carried = input.and_then(|input| carry(stream, input, output?));
-    carried.context("copying the connection")
+    let relayed = input.and_then(|input| relay(stream, input, output?));
+    relayed.context("relaying the connection")
 }
 
-/// Copies until the agent has ended the connection and its last words are written; these may be lost if nobody takes them: whoever
-/// started us may hold our output open and read nothing, and we must not stay for that.
-fn carry(
+/// Relays until the agent closes the connection and its final output is flushed. That output may be dropped: our parent
+/// may keep our output open without reading it, and that must not keep us alive.
+fn relay(
     stream: UnixStream,
     input: impl Read + Send + 'static,
     output: impl Write + Send + 'static,
@@ -47,7 +49,8 @@ fn carry(
         "to-agent",
         Box::new(move || {
             copy(input, &to_agent);
-            // The connection is gone. The agent waits for another one; we end with its answer to this.
+            // The harness disconnected. The agent closes its side, which ends this process, and waits for a new
+            // connection.
             let _ = to_agent.shutdown(std::net::Shutdown::Both);
         }),
     )?;
@@ -56,32 +59,31 @@ fn carry(
         "from-agent",
         Box::new(move || {
             copy(&from_agent, output);
-            let _ = all_written.send(Carried::Written);
+            let _ = all_written.send(RelayEvent::Written);
         }),
     )?;
     spawn(
         "hang-up",
         Box::new(move || {
-            // Of a hang-up one is always told. Interrupted by a signal: looked at again.
+            // `poll` always reports a hang-up, even with no flags. Retry on EINTR.
             while poll(&mut [PollFd::new(&stream, PollFlags::empty())], None).unwrap_or(0) == 0 {}
-            let _ = done.send(Carried::HungUp);
+            let _ = done.send(RelayEvent::HungUp);
         }),
     )?;
-    if let Ok(Carried::HungUp) = is_done.recv() {
-        // Either they are written then, or nobody takes them.
-        let _ = is_done.recv_timeout(FINAL_OUTPUT_WITHIN);
+    if let Ok(RelayEvent::HungUp) = is_done.recv() {
+        let _ = is_done.recv_timeout(FLUSH_TIMEOUT);
     }
     Ok(())
 }
 
-enum Carried {
-    /// All that the agent has said is written, or cannot be.
+enum RelayEvent {
+    /// The agent's output is flushed, or cannot be written.
     Written,
-    /// The agent has ended the connection, or we have.
+    /// Either side closed the socket.
     HungUp,
 }
 
-/// Until either end is gone, whose reason does not matter.
+/// Copies until end of input or any error.
 fn copy(mut from: impl Read, mut to: impl Write) {
     let mut buffer = vec![0; 1 << 16];
     loop {
@@ -98,7 +100,7 @@ fn copy(mut from: impl Read, mut to: impl Write) {
 }
 
 fn find_or_start(directory: &Path, serve: &[String]) -> Result<UnixStream> {
-    // Two connections must not start two agents.
+    // The lock keeps two connections from starting two agents.
     let locked = std::fs::create_dir_all(directory).and_then(|()| File::open(directory));
     let locked = locked.and_then(|lock| lock.lock().map(|()| lock));
     let lock = locked.with_context(|| directory.display().to_string())?;
@@ -106,35 +108,35 @@ fn find_or_start(directory: &Path, serve: &[String]) -> Result<UnixStream> {
         return Ok(stream);
     }
     let socket = directory.join(SOCKET);
-    // That of an agent that has gone, if there was one: what else may be wrong with it keeps us from binding.
+    // Remove a stale socket. If that fails, `bind` reports the problem.
     let _ = std::fs::remove_file(&socket);
-    let listener = UnixListener::bind(short(&lock)).with_context(|| socket.display().to_string())?;
+    let listener = UnixListener::bind(socket_path(&lock)).with_context(|| socket.display().to_string())?;
     let log = directory.join(LOG);
     let opened = OpenOptions::new().create(true).append(true).open(&log);
     let opened = opened.and_then(|errors| Ok((errors.try_clone()?, errors)));
     let (output, errors) = opened.with_context(|| log.display().to_string())?;
     let mut command = Command::new("/proc/self/exe");
     command.args(serve).current_dir("/").stdin(OwnedFd::from(listener)).stdout(output).stderr(errors);
-    // It is not ours to wait for: it outlives us, and is init's then.
+    // The agent outlives this process and is reaped by init.
     drop(command.spawn().context("starting the agent")?);
-    connect(directory)?.with_context(|| format!("{}: the agent does not listen", socket.display()))
+    connect(directory)?.with_context(|| format!("{}: the agent is not listening", socket.display()))
 }
 
-/// The agent of a directory, if one listens.
+/// Connects to the agent of `directory`. Returns `None` if none is listening.
 pub(super) fn connect(directory: &Path) -> Result<Option<UnixStream>> {
-    match File::open(directory).and_then(|handle| UnixStream::connect(short(&handle))) {
+    match File::open(directory).and_then(|handle| UnixStream::connect(socket_path(&handle))) {
         Ok(stream) => Ok(Some(stream)),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => Ok(None),
         Err(error) => Err(error).with_context(|| directory.join(SOCKET).display().to_string()),
     }
 }
 
-/// The path of the socket, of which the kernel takes no more than 107 bytes however deep the directory lies.
-fn short(handle: &File) -> std::path::PathBuf {
+/// Returns a short path to the socket: the kernel limits socket paths to 107 bytes.
+fn socket_path(handle: &File) -> std::path::PathBuf {
     Path::new("/proc/self/fd").join(handle.as_raw_fd().to_string()).join(SOCKET)
 }
 
-/// The listening socket that [`attach`] has made standard input.
+/// Returns the listening socket that [`attach`] passed as standard input.
 pub fn take_listener() -> Result<UnixListener> {
     let taken = std::io::stdin().as_fd().try_clone_to_owned().map(UnixListener::from);
     let listener = taken.and_then(|listener| listener.local_addr().map(|_| listener));
@@ -160,31 +162,31 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_with_blocked_output_ends_with_its_agent() {
+    fn relay_exits_with_the_agent_even_if_output_is_blocked() {
         let (ours, agents) = UnixStream::pair().expect("a pair");
         let (input, _held_open) = UnixStream::pair().expect("a pair");
         let (done, is_done) = channel();
-        std::thread::spawn(move || done.send(carry(ours, input, Stuck).is_ok()));
-        (&agents).write_all(b"last words").expect("written");
+        std::thread::spawn(move || done.send(relay(ours, input, Stuck).is_ok()));
+        (&agents).write_all(b"final output").expect("written");
         drop(agents);
         assert_eq!(is_done.recv_timeout(Duration::from_secs(20)), Ok(true));
     }
 
     #[test]
-    fn the_final_output_of_the_agent_is_written_before_the_connection_ends() {
+    fn final_output_is_flushed_before_the_connection_closes() {
         let (ours, agents) = UnixStream::pair().expect("a pair");
         let (input, mut harness) = UnixStream::pair().expect("a pair");
         let output = input.try_clone().expect("the same");
-        let carrying = std::thread::spawn(move || carry(ours, input, output));
+        let relaying = std::thread::spawn(move || relay(ours, input, output));
         harness.write_all(b"question\n").expect("written");
         let mut received = [0; 9];
         (&agents).read_exact(&mut received).expect("read");
         assert_eq!(&received, b"question\n");
         (&agents).write_all(b"answer").expect("written");
         drop(agents);
-        carrying.join().expect("no panic").expect("carried");
-        let mut said = [0; 6];
-        harness.read_exact(&mut said).expect("read");
-        assert_eq!(&said, b"answer");
+        relaying.join().expect("no panic").expect("carried");
+        let mut message = [0; 6];
+        harness.read_exact(&mut message).expect("read");
+        assert_eq!(&message, b"answer");
     }
 }

@@ -1,4 +1,4 @@
-//! [`Gate`]: what begins something on the machine goes through it; once it is closed, nothing begins any more.
+//! [`Gate`]: tracks in-flight actions that change the machine, and rejects new ones once it is closed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -9,37 +9,37 @@ use crate::process::eventually;
 #[derive(Default)]
 pub(super) struct Gate {
     is_closed: AtomicBool,
-    inside: Arc<AtomicUsize>,
+    in_flight: Arc<AtomicUsize>,
 }
 
-/// Whoever has it is inside, until it is dropped.
-pub(super) struct Pass(Arc<AtomicUsize>);
+/// Guard for one in-flight action. Shutdown waits until all guards are dropped.
+pub(super) struct Guard(Arc<AtomicUsize>);
 
-impl Drop for Pass {
+impl Drop for Guard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 impl Gate {
-    /// `None` once it is closed.
-    pub fn enter(&self) -> Option<Pass> {
-        // Counted before the gate is looked at: whoever closes it meanwhile is seen here, or waits for this.
-        self.inside.fetch_add(1, Ordering::SeqCst);
-        let pass = Pass(Arc::clone(&self.inside));
-        (!self.is_closed.load(Ordering::SeqCst)).then_some(pass)
+    /// Returns `None` if the gate is closed.
+    pub fn enter(&self) -> Option<Guard> {
+        // Increment before checking: a concurrent `close` is either seen here, or waits for this guard.
+        self.in_flight.fetch_add(1, Ordering::SeqCst);
+        let guard = Guard(Arc::clone(&self.in_flight));
+        (!self.is_closed.load(Ordering::SeqCst)).then_some(guard)
     }
 
-    /// Lets nobody in any more, and waits until all have left; how many have not `within` that time.
+    /// Closes the gate and waits for all guards to be dropped. Returns how many remain after `within`.
     pub fn close(&self, within: Duration) -> usize {
         self.is_closed.store(true, Ordering::SeqCst);
         self.wait_until_empty(within)
     }
 
-    /// The same without closing it.
+    /// Like `close`, but leaves the gate open.
     pub fn wait_until_empty(&self, within: Duration) -> usize {
-        let inside = || self.inside.load(Ordering::SeqCst);
-        if eventually(within, || inside() == 0) { 0 } else { inside() }
+        let in_flight = || self.in_flight.load(Ordering::SeqCst);
+        if eventually(within, || in_flight() == 0) { 0 } else { in_flight() }
     }
 }
 
@@ -48,17 +48,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn closing_waits_for_those_inside_and_lets_no_others_in() {
+    fn close_waits_for_guards_and_rejects_new_ones() {
         let (gate, has_left) = (Gate::default(), AtomicBool::new(false));
         std::thread::scope(|threads| {
-            let pass = gate.enter().expect("it is open");
+            let guard = gate.enter().expect("it is open");
             threads.spawn(|| {
                 while !gate.is_closed.load(Ordering::SeqCst) {
                     std::thread::yield_now();
                 }
                 assert!(gate.enter().is_none());
                 has_left.store(true, Ordering::SeqCst);
-                drop(pass);
+                drop(guard);
             });
             assert_eq!(gate.close(Duration::from_secs(60)), 0);
             assert!(has_left.load(Ordering::SeqCst), "it was waited for");
@@ -67,9 +67,9 @@ mod tests {
     }
 
     #[test]
-    fn closing_counts_those_that_are_still_inside() {
+    fn close_returns_the_number_of_remaining_guards() {
         let gate = Gate::default();
-        let _pass = gate.enter();
+        let _guard = gate.enter();
         assert_eq!(gate.close(Duration::from_millis(1)), 1);
     }
 }

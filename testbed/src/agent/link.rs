@@ -1,5 +1,5 @@
-//! [`Link`]: the agent's latest connection. What is said to it goes into a queue, which a thread of its own writes: whoever reads the
-//! connection, and whoever watches for silence, never waits for a peer that takes nothing.
+//! [`Link`]: the agent's latest connection. A dedicated thread writes queued messages, so a peer that stops reading
+//! blocks neither the reader nor the heartbeat check.
 
 use std::io::Write;
 use std::net::Shutdown;
@@ -8,18 +8,18 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::gate::{Gate, Pass};
+use super::gate::{Gate, Guard};
 use super::protocol::{FromAgent, line};
 use crate::process::lock;
 
-/// Who takes nothing for so long is not there any more.
-pub(super) const TAKEN_WITHIN: Duration = Duration::from_secs(5);
+/// A peer that accepts no data for this long is considered gone.
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Link {
     latest: Mutex<Latest>,
     changed: Condvar,
-    /// Whoever has an answer to give is inside, and so is an answer that is still to go.
+    /// Tracks responses that are being computed or are still queued.
     pub answers: Gate,
 }
 
@@ -31,15 +31,15 @@ struct Latest {
 
 struct Line {
     stream: UnixStream,
-    queue: Sender<(String, Option<Pass>)>,
+    queue: Sender<(String, Option<Guard>)>,
 }
 
 impl Link {
-    /// Makes this connection the latest, and says `welcome` to it before all else; `false` if a later one has come already. The one
-    /// before it is ended: nothing is read from it or written to it any more.
+    /// Makes this connection the latest, closes the previous one, and sends `welcome` first. Returns `false` if a newer
+    /// connection has already taken over.
     pub fn take_over(&self, number: u64, stream: &UnixStream, welcome: &FromAgent) -> std::io::Result<bool> {
-        let (queue, said) = channel();
-        // Nobody has the other end yet; it cannot be gone.
+        let (queue, message) = channel();
+        // Cannot fail: the receiver is still in scope.
         let _ = queue.send((line(welcome)?, self.answers.enter()));
         let (ours, written) = (stream.try_clone()?, stream.try_clone()?);
         let mut latest = lock(&self.latest);
@@ -48,9 +48,9 @@ impl Link {
         }
         std::thread::Builder::new()
             .name(format!("answers-{number}"))
-            .spawn(move || write_all(&said, &written))?;
+            .spawn(move || write_all(&message, &written))?;
         if let Some(old) = latest.line.replace(Line { stream: ours, queue }) {
-            // If it is gone already, so much the better.
+            // It may be closed already.
             let _ = old.stream.shutdown(Shutdown::Both);
         }
         latest.number = number;
@@ -63,7 +63,7 @@ impl Link {
         lock(&self.latest).number == number
     }
 
-    /// This connection is gone; whether it was the latest.
+    /// Records that a connection was lost. Returns whether it was the latest.
     pub fn lost(&self, number: u64) -> bool {
         let mut latest = lock(&self.latest);
         let was_latest = latest.number == number;
@@ -73,27 +73,28 @@ impl Link {
         was_latest
     }
 
-    /// Whether there is a connection, or comes one until then.
-    pub fn is_there_until(&self, deadline: Instant) -> bool {
+    /// Waits for a connection until `deadline`. Returns whether there is one.
+    pub fn wait_for_connection(&self, deadline: Instant) -> bool {
         let within = deadline.saturating_duration_since(Instant::now());
         let waited =
             self.changed.wait_timeout_while(lock(&self.latest), within, |latest| latest.line.is_none());
         waited.unwrap_or_else(PoisonError::into_inner).0.line.is_some()
     }
 
-    /// Says something to the latest connection. Lost if that is: the harness will ask again.
+    /// Queues a message for the latest connection. If that connection is lost, so is the message, and the harness
+    /// resends its request.
     pub fn send(&self, what: &FromAgent) {
         let Ok(text) = line(what) else { return };
         if let Some(line) = &lock(&self.latest).line {
-            // Nobody takes it any more if what was said before could not be written.
+            // The writer thread has exited if an earlier write failed.
             let _ = line.queue.send((text, self.answers.enter()));
         }
     }
 }
 
-/// Until nobody says anything more, or nothing is taken any more: half a line may have gone then, to which nothing can be added.
-fn write_all(said: &Receiver<(String, Option<Pass>)>, mut stream: &UnixStream) {
-    for (text, _pass) in said {
+/// Writes queued messages until the queue closes. A failed write may leave a partial line, so it closes the connection.
+fn write_all(message: &Receiver<(String, Option<Guard>)>, mut stream: &UnixStream) {
+    for (text, _guard) in message {
         if stream.write_all(text.as_bytes()).is_err() {
             let _ = stream.shutdown(Shutdown::Both);
             return;

@@ -1,4 +1,4 @@
-//! What an agent knows of machines: its own, on which it does what it is asked, and the others, of which it knows names and addresses.
+//! Executes host operations on the agent's own machine.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,26 +14,26 @@ use serde_json::Value;
 use walkdir::WalkDir;
 
 use super::protocol::{AgentSetup, Bytes, HostWork};
-use super::{Elsewhere, MARK};
+use super::{AGENT_MARKER, RemotePeer};
 use crate::LocalHost;
 use crate::process;
 
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_READ_BYTES: u64 = 1 << 20;
 
 pub(super) fn local_host(setup: &AgentSetup) -> anyhow::Result<LocalHost> {
     let address = *setup.addresses.get(&setup.node).context("the node has no address")?;
     let host = LocalHost::of_this_machine(&setup.node, address, &setup.directory)?;
     let path = process::path_with_system_directories();
     let mark = setup.directory.to_string_lossy();
-    let host = host.with_variable(MARK, &mark).with_variable("PATH", &path.to_string_lossy());
+    let host = host.with_variable(AGENT_MARKER, &mark).with_variable("PATH", &path.to_string_lossy());
     Ok(host.with_process(setup.process.clone()))
 }
 
-/// Those of the run: this machine, and the others by their addresses.
+/// Returns the run's hosts: this machine, and a stub with the address of each other node.
 pub(super) fn hosts(setup: &AgentSetup, host: &LocalHost) -> Vec<Arc<dyn Host>> {
     let others = setup.addresses.iter().filter(|(name, _)| **name != setup.node);
     let others = others.map(|(name, address)| {
-        Arc::new(Elsewhere { name: name.clone(), address: *address }) as Arc<dyn Host>
+        Arc::new(RemotePeer { name: name.clone(), address: *address }) as Arc<dyn Host>
     });
     others.chain([Arc::new(host.clone()) as Arc<dyn Host>]).collect()
 }
@@ -60,7 +60,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
                 let mut file = File::open(&path)?;
                 file.seek(SeekFrom::Start(offset))?;
                 let mut content = Vec::new();
-                file.take(limit.min(MOST_BYTES)).read_to_end(&mut content)?;
+                file.take(limit.min(MAX_READ_BYTES)).read_to_end(&mut content)?;
                 Ok(content)
             };
             json(Bytes(read().map_err(|source| file_error(path.clone(), source))?))
@@ -79,7 +79,7 @@ pub(super) fn on_machine(host: &LocalHost, work: HostWork) -> Result<Value, Host
     })
 }
 
-/// All that is answered are numbers and texts.
+/// Cannot fail: responses contain only numbers and strings.
 fn json(answer: impl Serialize) -> Value {
     serde_json::to_value(answer).unwrap_or_default()
 }

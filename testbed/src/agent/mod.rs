@@ -1,89 +1,88 @@
-//! The agent: what acts for Labrys on a machine that is reached over a connection that may break, and undoes everything when
-//! it receives nothing any more.
+//! The agent: runs commands and injects faults on a remote machine, and undoes everything if it loses contact with the
+//! harness.
 //!
 //! ```text
 //!   harness ══ ssh ══► attach (copies bytes) ── agent.sock ──► agent ──► nemesis engine, journal
 //!                                                                └────► the machine: daemon, files, commands
 //! ```
 //!
-//! - `protocol`: the lines that are exchanged.
-//! - [`serve`]: the agent itself. It outlives a connection, takes the next one, and is a dead man's switch: without a heartbeat for
-//!   ten seconds it undoes all faults, ends the daemon, and goes. Its parts: `link` (what is said to the latest connection), `memory` (each
-//!   request once), `gate` (nothing begins after its end), `machine` (what is done on the machine).
-//! - [`attach`]: what a connection runs: it finds the agent of a directory, or starts it, and copies bytes.
-//! - `AgentConnection`: the harness's end, over any `Transport`, closed by its `ConnectionWatch` when nothing is received;
-//!   it is the machine at the other end as a host, too; `Agents`: all agents of a run as one nemesis.
-//! - [`heal`]: what is done where an agent has died before it could: from its journal alone.
+//! - `protocol`: the messages between harness and agent.
+//! - [`serve`]: the agent itself. It survives lost connections, and acts as a dead man's switch: after ten seconds
+//!   without a heartbeat it undoes all faults, stops the daemon and exits. It is built from `link` (writes to the
+//!   latest connection), `dedup` (at-most-once execution), `gate` (rejects work during shutdown) and `machine`
+//!   (executes host operations).
+//! - [`attach`]: the remote command of each connection. It finds or starts the agent, and relays bytes.
+//! - `AgentConnection`: the harness's end, over any `Transport`, with a `Watchdog` that closes idle connections. It
+//!   implements [`Host`].
+//! - [`Agents`]: all agents of a run, acting as one nemesis.
+//! - [`heal`]: cleans up after an agent that died, using only its journal.
 //!
-//! What it is not: it opens no connection (`crate::ssh`'s affair) and decides nothing about a test.
-//!
-//! Everything of a node is in its directory: `journal.jsonl`, `agent.sock`, `agent.log`, and what [`crate::LocalHost`]
-//! keeps. Everything that the agent starts has `MARK` in its environment, by which leftovers are found whoever has lost sight
-//! of them.
+//! A node's directory holds all its state: `journal.jsonl`, `agent.sock`, `agent.log`, and the files of
+//! [`crate::LocalHost`]. Every process that the agent starts has `AGENT_MARKER` in its environment, so leftover
+//! processes can always be found.
 
 mod agents;
 mod attach;
-#[cfg(test)]
-mod bench;
+mod cleanup;
 mod connection;
-mod connection_watch;
-mod ending;
+mod dedup;
 mod gate;
 mod link;
 mod machine;
-mod memory;
 pub(crate) mod protocol;
 mod remote_host;
 mod serve;
-mod this_machine;
+mod system_clock;
+#[cfg(test)]
+mod test_support;
+mod watchdog;
 
 use std::net::IpAddr;
 use std::path::Path;
 
 use labrys_nemesis::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 
+use crate::running_process::AGENT_MARKER;
+
 pub use agents::Agents;
 pub use attach::{attach, take_listener};
-pub(crate) use connection::{AgentConnection, Channel, NoChannel, OPENS_WITHIN, Transport};
-pub(crate) use connection_watch::ConnectionWatch;
-pub use ending::heal;
-pub use protocol::Ending;
+pub use cleanup::heal;
+pub(crate) use connection::{AgentConnection, CONNECT_TIMEOUT, Channel, ConnectError, Transport};
+pub use protocol::CleanupReport;
 pub use serve::serve;
-pub(crate) use this_machine::KEEPERS;
-pub use this_machine::ThisMachine;
+pub(crate) use system_clock::TIME_SERVICES;
+pub use system_clock::ThisMachine;
+pub(crate) use watchdog::Watchdog;
 
-/// The environment variable of everything that an agent starts: the directory of its node.
-pub(crate) const MARK: &str = "LABRYS_AGENT_DIRECTORY";
+/// An agent cleans up and exits after this long without a heartbeat.
+pub(crate) const HEARTBEAT_TIMEOUT_MS: u64 = 10_000;
 
-/// After so long without a heartbeat an agent heals and ends.
-pub(crate) const SILENCE_MS: u64 = 10_000;
-
-/// Its files in the directory of its node.
+/// The agent's files in the node's directory.
 const JOURNAL: &str = "journal.jsonl";
 const SOCKET: &str = "agent.sock";
 const LOG: &str = "agent.log";
-/// Who the agent is, for whoever finds it stuck.
+/// The agent's process identity, so that a stuck agent can be killed.
 const IDENTITY: &str = "agent.json";
-/// Why the agent has ended. No other one is started where this is.
-const ENDED: &str = "ended.txt";
+/// Why the agent exited. No new agent starts in a directory that has this file.
+const EXIT_REASON: &str = "ended.txt";
 
-/// Another node, as an agent knows it: by name and address, and on a machine that is not its own.
-struct Elsewhere {
+/// Another node, of which an agent knows only the name and address. Every operation on it fails.
+struct RemotePeer {
     name: String,
     address: IpAddr,
 }
 
-impl Elsewhere {
+impl RemotePeer {
     fn refuse<T>(&self) -> Result<T, HostError> {
         Err(HostError::Command {
             host: self.name.clone(),
             command: "(anything)".to_owned(),
-            detail: "it is another machine, which has an agent of its own".to_owned(),
+            detail: "this node is on another machine, which has its own agent".to_owned(),
         })
     }
 }
 
-impl Host for Elsewhere {
+impl Host for RemotePeer {
     fn name(&self) -> &str {
         &self.name
     }

@@ -1,19 +1,9 @@
-//! The lines that the harness and an agent exchange: JSON Lines, over whatever carries bytes.
+//! The protocol between the harness and an agent: JSON Lines over any byte stream.
+//! A request is executed at most once per agent *incarnation*. After a reconnect the harness resends all unanswered
+//! requests, and the agent answers those it has already executed from its cache. `received` in a heartbeat lets the
+//! agent discard cached responses; it rejects those requests if they arrive again.
 //!
-//! ```text
-//! → {"hello":{"version":"0.1.0","run_tag":"2a","node":"n1","addresses":{"n1":"10.0.0.1",…},"directory":"/var/tmp/labrys/runs/2a/n1",…}}
-//! ← {"welcome":{"incarnation":{"pid":4711,"start_ticks":93218},"undone":[]}}
-//! → {"heartbeat":{"received":0}}
-//! → {"request":{"id":1,"work":{"host":"daemon"}}}
-//! ← "heartbeat"
-//! ← {"response":{"id":1,"answer":{"host":{"Ok":null}}}}
-//! ```
-//!
-//! A request is carried out once however often its line arrives, as long as the agent is the same *incarnation*: after a lost
-//! connection the harness says everything again that it has no answer to, and the agent answers from memory what it has done
-//! already. `received` in a heartbeat lets it forget; what it has forgotten it refuses, should it ever be said again.
-//!
-//! No line is longer than [`MAXIMUM_LINE_BYTES`]: neither end keeps more of what the other one says.
+//! Neither end buffers a line longer than [`MAXIMUM_LINE_BYTES`].
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, ErrorKind, Read};
@@ -27,36 +17,37 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::RunningProcess;
 
-/// No line is longer: 16 MiB, as for the nemesis.
+/// Maximum line length: 16 MiB, as in the nemesis protocol.
 pub const MAXIMUM_LINE_BYTES: u64 = 16 << 20;
 
-/// What an agent is told first, and keeps in its journal.
+/// The handshake, which the agent also stores in its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentSetup {
-    /// Of Labrys. The harness uploads itself, so another one is a mistake.
+    /// The version of Labrys. The harness uploads its own executable, so a mismatch is an error.
     pub version: String,
     pub run_tag: RunTag,
     pub node: String,
-    /// Where nodes are reached, this one included.
+    /// The addresses of all nodes, including this one.
     pub addresses: BTreeMap<String, IpAddr>,
     pub directory: PathBuf,
-    /// After so long without a heartbeat the agent heals and ends.
+    /// The agent cleans up and exits after this long without a heartbeat.
     pub silence_ms: u64,
-    /// Clock faults are those of the machine itself, and not of a system that has a clock of its own.
+    /// Whether clock faults change the machine's clock rather than the system's own.
     #[serde(default)]
     pub real_clock: bool,
-    /// The node's process, if others have started it: the agent may pause and kill it, and leaves it running.
+    /// The node's process, if it is managed externally. The agent may pause and kill it, but leaves it running at the
+    /// end.
     pub process: Option<RunningProcess>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ToAgent {
-    // The first line of a connection to work with.
+    // The first message of a normal connection.
     Hello(AgentSetup),
-    // The first line of a connection that only wants the agent to end: heal, end what it started, go.
+    // The first message of a connection that only asks the agent to clean up and exit.
     End { force: bool },
-    // All answers to requests up to `received` have arrived.
+    // Acknowledges the responses to all requests up to `received`.
     Heartbeat { received: u64 },
     Request { id: u64, work: Work },
 }
@@ -66,31 +57,31 @@ pub enum ToAgent {
 pub enum Work {
     Nemesis(Request),
     Host(HostWork),
-    // To heal, end everything it has started, and go.
+    // Clean up and exit.
     Finish { remove: bool },
 }
 
-/// The operations of [`labrys_nemesis::Host`], and the listing of files.
+/// The operations of [`labrys_nemesis::Host`], plus file listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HostWork {
-    // `within_ms`: how long it may take, if it is another time than for most commands.
+    // `within_ms` overrides the default command timeout.
     Run { program: String, args: Vec<String>, within_ms: Option<u64> },
     StartDaemon(DaemonSpec),
     Daemon,
     ProcessState(ProcessIdentity),
     Signal { process: ProcessIdentity, signal: Signal },
-    // A part of a file, as [`Bytes`]; shorter than asked for at its end.
+    // Returns a chunk of a file as [`Bytes`]. A short chunk means end of file.
     ReadFile { path: PathBuf, offset: u64, limit: u64 },
-    // Write a file as a whole, or append to it.
+    // Replaces a file, or appends to it.
     WriteFile { path: PathBuf, append: bool, content: Bytes },
     // The files below a directory, relative to it, with their sizes in bytes.
     ListFiles { path: PathBuf },
 }
 
 impl HostWork {
-    /// Whether it changes anything: what does not may be done at any time.
-    pub fn begins_something(&self) -> bool {
+    /// Returns whether this changes the machine. Read-only operations are allowed during shutdown.
+    pub fn is_mutating(&self) -> bool {
         use HostWork::{Run, Signal, StartDaemon, WriteFile};
         matches!(self, Run { .. } | StartDaemon(_) | Signal { .. } | WriteFile { .. })
     }
@@ -99,42 +90,42 @@ impl HostWork {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FromAgent {
-    // Which agent it is: one that was started again has forgotten what it had answered. `undone` are the faults that one before it had
-    // applied, and that it has undone when it began, with all that is known of them.
+    // `incarnation` identifies the agent process: a restarted agent has lost its cached responses. `undone` reports the
+    // faults of the previous incarnation, which this one undid at startup.
     Welcome { incarnation: ProcessIdentity, undone: Vec<FaultReport> },
-    // It will not work for whoever says this hello, or cannot.
+    // The agent rejects the handshake.
     Refused { reason: String },
     Heartbeat,
-    Response { id: u64, answer: Answer },
-    Ended(Ending),
+    Response { id: u64, answer: Response },
+    Ended(CleanupReport),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum Response {
     Nemesis(Outcome),
-    // What the method of [`labrys_nemesis::Host`] returns, or what [`HostWork`] says.
+    // The return value of the [`labrys_nemesis::Host`] method, or the result documented on [`HostWork`].
     Host(Result<serde_json::Value, HostFailure>),
-    Finished(Ending),
+    Finished(CleanupReport),
 }
 
-/// What an agent, or [`super::heal`], left when it ended.
+/// The result of cleaning up a machine, by an agent or by [`super::heal`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ending {
-    /// Faults that were still there and have been undone, in words.
+pub struct CleanupReport {
+    /// Descriptions of the faults that were undone.
     pub undone: Vec<String>,
-    /// Processes of the run that were still there and have been ended, in words.
+    /// Descriptions of the processes that were stopped.
     pub ended: Vec<String>,
-    /// What is still there, in words: empty for a clean machine.
+    /// Descriptions of whatever could not be cleaned up. Empty if the machine is clean.
     pub left: Vec<String>,
 }
 
-/// A [`HostError`] on its way.
+/// The serializable form of [`HostError`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum HostFailure {
     Command { command: String, detail: String },
-    // Whether it is just not there is what callers ask for.
+    // Callers need to distinguish a missing file from other errors.
     File { path: PathBuf, not_found: bool, detail: String },
     Process { pid: i32, detail: String },
 }
@@ -184,35 +175,35 @@ impl<'de> Deserialize<'de> for Bytes {
     }
 }
 
-/// `value` as one line, newline included. An error is a path in it that is not UTF-8, which JSON cannot say.
+/// Serializes `value` as one line, including the newline. Fails if it contains a path that is not UTF-8.
 pub fn line(value: &impl Serialize) -> std::io::Result<String> {
     let mut line = serde_json::to_string(value)?;
     line.push('\n');
     Ok(line)
 }
 
-/// The next line, without its newline; `None` at the end, where half a line counts for nothing. The error is
-/// [`ErrorKind::InvalidData`] if it is longer than `most_bytes` or not UTF-8.
-pub fn read_line(reader: &mut (impl BufRead + ?Sized), most_bytes: u64) -> std::io::Result<Option<String>> {
+/// Reads the next line, without its newline. Returns `None` at end of input, discarding a partial line. Fails with
+/// [`ErrorKind::InvalidData`] if the line is longer than `max_bytes` or not UTF-8.
+pub fn read_line(reader: &mut (impl BufRead + ?Sized), max_bytes: u64) -> std::io::Result<Option<String>> {
     let invalid = |detail: String| std::io::Error::new(ErrorKind::InvalidData, detail);
     let mut text = Vec::new();
-    reader.take(most_bytes + 1).read_until(b'\n', &mut text)?;
+    reader.take(max_bytes + 1).read_until(b'\n', &mut text)?;
     match text.pop() {
         Some(b'\n') => String::from_utf8(text).map(Some).map_err(|error| invalid(error.to_string())),
-        Some(_) if text.len() as u64 >= most_bytes => {
-            Err(invalid(format!("a line of more than {most_bytes} bytes")))
+        Some(_) if text.len() as u64 >= max_bytes => {
+            Err(invalid(format!("a line of more than {max_bytes} bytes")))
         }
         _ => Ok(None),
     }
 }
 
-/// Calls `note` whenever something has come: a long line on a slow connection is no silence.
-pub struct Noting<R, F> {
+/// A reader that calls `note` whenever data arrives, so that a long line on a slow connection does not cause a timeout.
+pub struct ActivityReader<R, F> {
     pub reader: R,
     pub note: F,
 }
 
-impl<R: Read, F: Fn()> Read for Noting<R, F> {
+impl<R: Read, F: Fn()> Read for ActivityReader<R, F> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let length = self.reader.read(buffer)?;
         if length > 0 {
@@ -227,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_read_whole_or_not_at_all_and_never_beyond_its_limit() {
+    fn read_line_discards_partial_lines_and_enforces_the_limit() {
         let read = |mut text: &[u8]| {
             let line = read_line(&mut text, 4);
             (line.map_err(|error| error.to_string()), text.len())
@@ -241,19 +232,19 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_as_documented_and_are_read_back() {
+    fn messages_round_trip_in_the_documented_format() {
         let request = ToAgent::Request { id: 1, work: Work::Host(HostWork::Daemon) };
         assert_eq!(line(&request).unwrap(), "{\"request\":{\"id\":1,\"work\":{\"host\":\"daemon\"}}}\n");
         assert_eq!(line(&FromAgent::Heartbeat).unwrap(), "\"heartbeat\"\n");
         let content = serde_json::to_value(Bytes(vec![0, 255, 10])).unwrap();
-        let response = FromAgent::Response { id: 1, answer: Answer::Host(Ok(content)) };
+        let response = FromAgent::Response { id: 1, answer: Response::Host(Ok(content)) };
         let text = line(&response).unwrap();
         assert_eq!(text, "{\"response\":{\"id\":1,\"answer\":{\"host\":{\"Ok\":\"AP8K\"}}}}\n");
         assert_eq!(serde_json::from_str::<FromAgent>(&text).unwrap(), response);
     }
 
     #[test]
-    fn an_error_keeps_its_kind_when_it_is_sent() {
+    fn not_found_survives_serialization() {
         let error = |kind: ErrorKind| HostError::File {
             host: "here".to_owned(),
             path: "/x".into(),

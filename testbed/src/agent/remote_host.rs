@@ -1,4 +1,4 @@
-//! A machine that has an agent as a [`Host`], by the connection to it.
+//! Implements [`Host`] for a remote machine through its agent.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,42 +9,43 @@ use labrys_nemesis::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState,
 use serde::de::DeserializeOwned;
 
 use super::connection::AgentConnection;
-use super::protocol::{Answer, Bytes, HostWork, Work};
+use super::protocol::{Bytes, HostWork, Response, Work};
 
-/// So much of a file is asked for at once. On a slow connection every chunk of it is heard.
-const PART_BYTES: usize = 1 << 20;
+/// Chunk size for reads. Partial chunks count as activity, so a slow connection does not time out.
+const READ_CHUNK_BYTES: usize = 1 << 20;
 
-/// So much of a file is sent at once: heartbeats wait behind it, and nobody says anything before the agent has it.
-const SENT_PART_BYTES: usize = 64 << 10;
+/// Chunk size for writes. It is small because heartbeats queue behind a chunk, and the agent is silent until it has all
+/// of it.
+const WRITE_CHUNK_BYTES: usize = 64 << 10;
 
 impl AgentConnection {
-    /// The files below a directory of the machine, relative to it, with their sizes in bytes.
+    /// Returns the files below a remote directory, relative to it, with their sizes in bytes.
     pub fn list_files(&self, directory: &Path) -> Result<BTreeMap<PathBuf, u64>, HostError> {
         self.ask("list files", HostWork::ListFiles { path: directory.to_owned() })
     }
 
-    /// Copies a file of the machine to this one, as far as it was when it was begun: it may grow. Returns its length in bytes.
+    /// Downloads a file, which may still be growing, up to the first end of file. Returns the number of bytes.
     pub fn download(&self, path: &Path, to: &Path) -> Result<u64, HostError> {
         let failed =
             |source| HostError::File { host: "this machine".to_owned(), path: to.to_owned(), source };
         let made = to.parent().map_or(Ok(()), std::fs::create_dir_all);
         let mut file = made.and_then(|()| std::fs::File::create(to)).map_err(failed)?;
-        self.read_parts(path, |part| std::io::Write::write_all(&mut file, part).map_err(failed))
+        self.read_chunks(path, |part| std::io::Write::write_all(&mut file, part).map_err(failed))
     }
 
-    /// Hands the file on part by part; its length in bytes.
-    fn read_parts(
+    /// Passes the file to `take` in chunks. Returns the number of bytes.
+    fn read_chunks(
         &self,
         path: &Path,
         mut take: impl FnMut(&[u8]) -> Result<(), HostError>,
     ) -> Result<u64, HostError> {
         let mut offset = 0_u64;
         loop {
-            let work = HostWork::ReadFile { path: path.to_owned(), offset, limit: PART_BYTES as u64 };
+            let work = HostWork::ReadFile { path: path.to_owned(), offset, limit: READ_CHUNK_BYTES as u64 };
             let Bytes(part) = self.ask("read a file", work)?;
             take(&part)?;
             offset += part.len() as u64;
-            if part.len() < PART_BYTES {
+            if part.len() < READ_CHUNK_BYTES {
                 return Ok(offset);
             }
         }
@@ -57,13 +58,13 @@ impl AgentConnection {
 
     fn ask<T: DeserializeOwned>(&self, what: &str, work: HostWork) -> Result<T, HostError> {
         let detail = match self.call(Work::Host(work)) {
-            Ok(Answer::Host(Ok(answer))) => match serde_json::from_value(answer) {
+            Ok(Response::Host(Ok(answer))) => match serde_json::from_value(answer) {
                 Ok(answer) => return Ok(answer),
-                Err(error) => format!("the agent's answer makes no sense: {error}"),
+                Err(error) => format!("malformed response from the agent: {error}"),
             },
-            Ok(Answer::Host(Err(failure))) => return Err(failure.on(self.name())),
-            Ok(other) => format!("the agent gave another kind of answer: {other:?}"),
-            Err(no_answer) => no_answer.to_string(),
+            Ok(Response::Host(Err(failure))) => return Err(failure.on(self.name())),
+            Ok(other) => format!("unexpected response from the agent: {other:?}"),
+            Err(call_error) => call_error.to_string(),
         };
         Err(HostError::Command { host: self.name().to_owned(), command: format!("({what})"), detail })
     }
@@ -93,11 +94,11 @@ impl Host for AgentConnection {
     }
 
     fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {
-        self.ask("look for the daemon", HostWork::Daemon)
+        self.ask("find the daemon", HostWork::Daemon)
     }
 
     fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError> {
-        self.ask("look at a process", HostWork::ProcessState(process))
+        self.ask("read the process state", HostWork::ProcessState(process))
     }
 
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
@@ -106,7 +107,7 @@ impl Host for AgentConnection {
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
         let mut content = Vec::new();
-        self.read_parts(path, |part| {
+        self.read_chunks(path, |part| {
             content.extend_from_slice(part);
             Ok(())
         })?;
@@ -114,10 +115,10 @@ impl Host for AgentConnection {
     }
 
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError> {
-        // The first part, which may be empty, makes the file.
-        let (first, rest) = content.split_at(content.len().min(SENT_PART_BYTES));
+        // The first chunk creates the file, so it is sent even if it is empty.
+        let (first, rest) = content.split_at(content.len().min(WRITE_CHUNK_BYTES));
         let parts =
-            std::iter::once((false, first)).chain(rest.chunks(SENT_PART_BYTES).map(|part| (true, part)));
+            std::iter::once((false, first)).chain(rest.chunks(WRITE_CHUNK_BYTES).map(|part| (true, part)));
         for (append, part) in parts {
             let content = Bytes(part.to_vec());
             self.ask::<()>("write a file", HostWork::WriteFile { path: path.to_owned(), append, content })?;

@@ -1,7 +1,7 @@
-//! What `ssh` is told, and what it says when it fails, in words that help. Pure.
+//! Builds the `ssh` command line and the remote script, and explains failures. No I/O.
 //!
-//! The system's own `ssh`, as a child process with pipes: it knows the user's configuration, keys and agents. Not by way of a master
-//! connection in the background (as the crate `openssh` does), which would outlive a harness that is killed; the child ends with its pipe.
+//! We run the system's `ssh` as a child process, so the user's configuration, keys and agent apply. A background master
+//! connection (as in the `openssh` crate) would outlive a killed harness, whereas the child exits when its pipe closes.
 
 use std::path::Path;
 
@@ -10,17 +10,17 @@ use super::programs::Program;
 
 pub(super) const SSH: &str = "ssh";
 
-/// The arguments that make a connection on which `script` is run.
+/// Returns the `ssh` arguments that run `script` on the machine.
 pub(super) fn arguments(login: &Login, script: &str) -> Vec<String> {
     let mut arguments = vec!["-T".to_owned()];
     let mut option = |text: String| arguments.extend(["-o".to_owned(), text]);
-    // Nobody is asked anything, and no stranger is trusted.
+    // Never prompt, and never trust an unknown host key.
     option("BatchMode=yes".to_owned());
     option("StrictHostKeyChecking=yes".to_owned());
-    // One connection, which is ours, and which notices that it is dead before the agent gives us up.
+    // Use a private connection, which detects a dead peer before the agent's heartbeat times out.
     option("ControlMaster=no".to_owned());
     option("ControlPath=none".to_owned());
-    // What the user's configuration forwards is for people: a port in use would end the connection, and a test machine needs no keys.
+    // Ignore the user's forwardings: a port in use would abort the connection, and a test machine needs no keys.
     option("ClearAllForwardings=yes".to_owned());
     option("ForwardAgent=no".to_owned());
     option("ConnectTimeout=5".to_owned());
@@ -44,19 +44,19 @@ pub(super) fn arguments(login: &Login, script: &str) -> Vec<String> {
     arguments
 }
 
-/// What the shell on the machine does: says what the machine is, takes each program that it has not, and becomes the first of them
+/// Returns the remote shell script. It prints the platform, receives each missing program, and executes the first one
 /// with `arguments`.
 ///
-/// Said, a line each: `machine LINUX x86_64`; `have NAME` or `need NAME`, upon which so many bytes are sent; `stored NAME`; `ready`. Each file
-/// is there as a whole, under a name that has its checksum, or not at all.
+/// It prints these lines: `machine Linux x86_64`; `have NAME`, or `need NAME` (we then send the file) and `stored
+/// NAME`; `ready`. Each file is installed atomically, under a name that contains its checksum.
 pub(super) fn script(directory: &Path, programs: &[Program], sudo: bool, arguments: &[String]) -> String {
     let programs_directory = directory.join("bin");
     let (directory_text, programs_directory) = (directory.display(), programs_directory.display());
-    // What is in there is run, perhaps as root: nobody else may have made the directory, or may write to it.
+    // Files in this directory may be run as root, so it must be owned by this user and writable by no one else.
     let mut script = format!(
         "umask 022; mkdir -p '{programs_directory}' || exit 1; \
          for d in '{directory_text}' '{programs_directory}'; do if [ -L \"$d\" ] || [ ! -O \"$d\" ]; then \
-         echo \"foreign directory: $d is a link, or of another user\" >&2; exit 1; fi; chmod go-w \"$d\"; done; echo \"machine $(uname -s) $(uname -m)\"; \
+         echo \"foreign directory: $d is a symlink or belongs to another user\" >&2; exit 1; fi; chmod go-w \"$d\"; done; echo \"machine $(uname -s) $(uname -m)\"; \
          sum() {{ sha256sum | cut -d ' ' -f 1; }}; "
     );
     for Program { name, sum, length_bytes, .. } in programs {
@@ -76,58 +76,58 @@ pub(super) fn script(directory: &Path, programs: &[Program], sudo: bool, argumen
     script
 }
 
-/// Why a connection failed, in a sentence that says how to fix it, by what `ssh`, the shell, `sudo` or the agent have said. The
-/// second is whether another try would be in vain.
-pub(super) fn explain(login: &Login, said: &str) -> (String, bool) {
+/// Explains a connection failure from the output of `ssh`, the shell, `sudo` or the agent. Returns a message that
+/// includes the fix, and whether retrying is pointless.
+pub(super) fn explain(login: &Login, stderr: &str) -> (String, bool) {
     let Login { name, target, .. } = login;
-    let has = |text: &str| said.contains(text);
+    let has = |text: &str| stderr.contains(text);
     let port = login.port.unwrap_or(22);
     let known_hosts =
         login.known_hosts.as_deref().unwrap_or(Path::new("~/.ssh/known_hosts")).display().to_string();
-    let last = said.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no reason given");
+    let last = stderr.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no reason given");
     let mut is_final = true;
     let why = if has("REMOTE HOST IDENTIFICATION HAS CHANGED") {
         format!(
-            "{target} has another host key than {known_hosts} says: either the machine was reinstalled, or someone is in \
-             between. If you know that it was, remove the old key with `ssh-keygen -R '[{target}]:{port}' -f {known_hosts}` (port 22: \
+            "the host key of {target} does not match {known_hosts}: either the machine was reinstalled, or the connection is \
+             being intercepted. If it was reinstalled, remove the old key with `ssh-keygen -R '[{target}]:{port}' -f {known_hosts}` (port 22: \
              `-R {target}`) and add the new one"
         )
     } else if has("Host key verification failed") {
         format!(
             "the host key of {target} is not known. Add it with `ssh-keyscan -p {port} {target} >> {known_hosts}`, and compare \
-             its fingerprint with that on the machine"
+             its fingerprint with the machine's"
         )
     } else if has("Permission denied (") {
         let user = login.user.as_ref().map(|user| format!(" for user {user}")).unwrap_or_default();
         let key = login.key.as_ref().map(|key| format!("the key {}", key.display()));
         let key = key.unwrap_or_else(|| "the keys that ssh offers".to_owned());
         format!(
-            "{target} refuses {key}{user}. Put the public key into ~/.ssh/authorized_keys there (ssh-copy-id), or name another \
+            "{target} refuses {key}{user}. Add the public key to ~/.ssh/authorized_keys on the machine (ssh-copy-id), or set another \
              user or key in hosts.toml"
         )
     } else if has("sudo: ") {
         format!(
-            "sudo asks for a password or refuses ({last}). Allow it without one on the machine (NOPASSWD in /etc/sudoers.d), or \
-             say sudo = false in hosts.toml and log in as root"
+            "sudo failed ({last}). Allow passwordless sudo on the machine (NOPASSWD in /etc/sudoers.d), or \
+             set sudo = false in hosts.toml and log in as root"
         )
     } else if has("foreign directory: ") {
-        format!("{last}. Remove it, or name another `directory` in hosts.toml")
+        format!("{last}. Remove it, or set another `directory` in hosts.toml")
     } else if has("No space left on device") {
-        format!("the disk is full ({last}). Make room, or name another `directory` in hosts.toml")
+        format!("the disk is full ({last}). Free some space, or set another `directory` in hosts.toml")
     } else if has("Permission denied") || has("Read-only file system") {
-        format!("{last}. Name a `directory` in hosts.toml that the user may write to")
+        format!("{last}. Set `directory` in hosts.toml to one that the user may write to")
     } else if has("GLIBC_") || has("cannot execute") || has("Exec format error") {
         format!(
-            "labrys cannot run there ({last}). Build it on a machine with the same kind of CPU and an older C library, or for \
+            "labrys cannot run there ({last}). Build it on a machine with the same architecture and an older C library, or for \
              the target x86_64-unknown-linux-musl"
         )
     } else if has("Could not resolve hostname") {
-        format!("{target} cannot be looked up. Give its address in hosts.toml")
+        format!("cannot resolve {target}. Set its IP address in hosts.toml")
     } else {
         is_final = false;
         match ["Connection refused", "timed out", "No route to host", "unreachable"].into_iter().any(has) {
             true => format!(
-                "{target} cannot be reached at port {port} ({last}). Is the machine up, and sshd on it?"
+                "{target} cannot be reached at port {port} ({last}). Is the machine up, and is sshd running?"
             ),
             false => format!("the connection to {target} failed: {last}"),
         }
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn every_failure_has_one_message_with_the_machine_and_the_fix() {
-        for (said, expected, is_final) in [
+        for (stderr, expected, is_final) in [
             ("Host key verification failed.\r\n", "ssh-keyscan -p 2222 10.0.0.3 >> /keys/known", true),
             (
                 "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed.",
@@ -180,7 +180,7 @@ mod tests {
             ("head: write error: No space left on device", "the disk is full", true),
             ("mkdir: cannot create directory '/x': Permission denied", "may write to", true),
             ("labrys: /lib/libc.so.6: version `GLIBC_2.38' not found", "labrys cannot run there", true),
-            ("ssh: Could not resolve hostname x: Name or service not known", "cannot be looked up", true),
+            ("ssh: Could not resolve hostname x: Name or service not known", "cannot resolve", true),
             (
                 "ssh: connect to host 10.0.0.3 port 2222: Connection refused",
                 "cannot be reached at port 2222",
@@ -190,14 +190,14 @@ mod tests {
             ("Timeout, server 10.0.0.3 not responding.", "failed: Timeout, server", false),
             ("", "no reason given", false),
         ] {
-            let (message, final_) = explain(&login(), said);
-            assert!(message.starts_with("n3: ") && message.contains(expected), "{said}: {message}");
-            assert_eq!(final_, is_final, "{said}");
+            let (message, final_) = explain(&login(), stderr);
+            assert!(message.starts_with("n3: ") && message.contains(expected), "{stderr}: {message}");
+            assert_eq!(final_, is_final, "{stderr}");
             assert_eq!(message.lines().count(), 1, "{message}");
         }
     }
 
-    /// The script is run by the shell of this machine, with pipes in place of ssh.
+    /// Runs the script in a local shell, with pipes instead of ssh.
     #[test]
     fn a_missing_program_is_uploaded_and_an_existing_one_is_not() {
         use std::io::{BufRead, BufReader, Write};
@@ -229,11 +229,11 @@ mod tests {
         assert_eq!(first, (lines(&["need labrys", "stored labrys", "ready", "agent x"]), true));
         let second = run(&programs, &[]);
         assert_eq!(second, (lines(&["have labrys", "ready", "agent x"]), true));
-        // Damaged there, it is not trusted.
+        // A corrupted copy is replaced.
         std::fs::write(program.on(&directory), "#!/bin/sh\necho evil\n").expect("written");
         let third = run(&programs, &content);
         assert_eq!(third, (lines(&["need labrys", "stored labrys", "ready", "agent x"]), true));
         let files = std::fs::read_dir(directory.join("bin")).expect("listed").count();
-        assert_eq!(files, 1, "nothing half is left");
+        assert_eq!(files, 1, "no partial file remains");
     }
 }

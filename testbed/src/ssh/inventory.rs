@@ -1,7 +1,7 @@
 //! [`Inventory`]: the machines of a testbed, as `hosts.toml` lists them.
 //!
 //! ```toml
-//! user = "labrys"                       # for all machines that say nothing else, as are key, port and sudo
+//! user = "labrys"                       # default for all machines, like key, port and sudo
 //! key = "~/.ssh/id_ed25519"
 //! sudo = true
 //! known-hosts = "~/.ssh/known_hosts"
@@ -17,7 +17,7 @@
 //! port = 2222
 //! ```
 //!
-//! If names and addresses are enough, `[hosts]` has a line for each: `n1 = "192.168.7.11"`.
+//! The short form is a `[hosts]` table with one line per machine: `n1 = "192.168.7.11"`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -31,48 +31,48 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::RunningProcess;
 
-/// Where Labrys keeps its things on a machine, unless it is told otherwise. Not in memory, and not removed at a boot.
+/// The default working directory on remote machines. It is on disk and survives a reboot.
 const DEFAULT_DIRECTORY: &str = "/var/tmp/labrys";
 
-/// The machines of a testbed, and how they are reached.
+/// The machines of a testbed, and how to reach them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Inventory {
-    /// The user to log in as; else whom ssh would take.
+    /// The login user. Default: ssh's.
     pub user: Option<String>,
-    /// The private key; else what ssh would take.
+    /// The private key. Default: ssh's.
     pub key: Option<PathBuf>,
-    /// The port; else 22, or what the user's configuration of ssh says.
+    /// The ssh port. Default: ssh's.
     pub port: Option<u16>,
     /// Whether the agent is started with `sudo -n`.
     pub sudo: Option<bool>,
-    /// The file with the keys of the machines; else ssh's own. Who is not in it is not talked to.
+    /// The known-hosts file. Default: ssh's. Machines that are not in it are rejected.
     pub known_hosts: Option<PathBuf>,
-    /// Where Labrys keeps its things on the machines.
+    /// Labrys's working directory on the machines.
     pub directory: Option<PathBuf>,
-    /// Whether clock faults move the machines' own clocks; else they are those of a system that has a clock of its own.
+    /// Whether clock faults change the machines' clocks rather than the system's own.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub real_clock: bool,
     /// Whether faults may be injected into a cluster that Labrys did not start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faults: bool,
-    /// The nodes' processes in such a cluster; without it, there are no pauses and kills.
+    /// How to find the nodes' processes in such a cluster. Required for pauses and kills.
     pub process: Option<RunningProcess>,
-    /// The machines, `[[hosts]]`: the first one is the first node.
+    /// The machines (`[[hosts]]`), in node order.
     #[serde(rename = "hosts", skip_serializing_if = "Vec::is_empty", deserialize_with = "machines")]
     pub machines: Vec<Machine>,
 }
 
-/// A machine.
+/// One machine. `user`, `key`, `port` and `sudo` override the inventory's defaults.
 #[allow(missing_docs, reason = "the names say it")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Machine {
     pub name: String,
-    /// Where the other nodes and the clients reach it: an address, or a name that this machine can resolve. In a cluster that Labrys did not
-    /// start, the port of the clients can follow.
+    /// The IP address or host name at which peers and clients reach the node. In an attached cluster it may include the
+    /// client port.
     pub address: String,
-    /// Where ssh reaches it, if that is another address or a name of the user's configuration of ssh.
+    /// The address or host alias for ssh, if it differs.
     pub ssh_address: Option<String>,
     pub user: Option<String>,
     pub key: Option<PathBuf>,
@@ -81,7 +81,7 @@ pub struct Machine {
 }
 
 impl Inventory {
-    /// Reads a `hosts.toml`. Paths in it are relative to its directory, and `~` is the user's.
+    /// Reads a `hosts.toml`. Relative paths are resolved against its directory, and `~` is expanded.
     pub fn read(path: &Path) -> Result<Inventory, String> {
         let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let text = std::fs::read_to_string(path).map_err(|error| named(&error))?;
@@ -100,13 +100,13 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// What is wrong with it, in a sentence.
+    /// Validates the inventory.
     pub fn check(&self) -> Result<(), String> {
         let directory = self.directory();
         let text = directory.to_string_lossy();
-        if !(directory.is_absolute() && directory.components().count() > 2 && is_plain(&text)) {
+        if !(directory.is_absolute() && directory.components().count() > 2 && is_shell_safe(&text)) {
             return Err(format!(
-                "directory: `{text}` is not such as /var/tmp/labrys: absolute, of two directories or more, of letters, digits and . _ - +"
+                "directory: `{text}` is not allowed. Use an absolute path such as /var/tmp/labrys, with at least two components and only letters, digits and . _ - +"
             ));
         }
         let mut names = BTreeSet::new();
@@ -116,46 +116,46 @@ impl Inventory {
             let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
             if name.is_empty() || name.len() > 60 || !name.bytes().all(is_word) {
                 return Err(format!(
-                    "machine {number}: `{name}` is not a name. Use up to 60 letters, digits, - and _"
+                    "machine {number}: `{name}` is not a valid name. Use up to 60 letters, digits, - and _"
                 ));
             }
             if labrys_nemesis::is_reserved(name) {
                 return Err(format!(
-                    "machine {number}: `{name}` has a meaning of its own where faults are aimed; give it another name"
+                    "machine {number}: `{name}` is reserved as a fault target. Use another name"
                 ));
             }
             if !names.insert(name) {
-                return Err(format!("machine {number}: there is a machine `{name}` already"));
+                return Err(format!("machine {number}: duplicate name `{name}`"));
             }
-            // Links between nodes are told apart by their addresses alone.
+            // Link faults identify nodes by address alone.
             if !addresses.insert(if self.faults { machine.host() } else { address.as_str() }) {
                 return Err(format!(
-                    "machine {number}: `{address}` is the address of another one, too: a node needs its own"
+                    "machine {number}: `{address}` is already in use. Each node needs its own address"
                 ));
             }
             let targets =
                 [Some(address), machine.ssh_address.as_ref(), machine.user.as_ref(), self.user.as_ref()];
-            // What begins with a dash would be an option of ssh.
+            // ssh would parse a leading dash as an option.
             if let Some(bad) =
                 targets.into_iter().flatten().find(|target| target.is_empty() || target.starts_with('-'))
             {
-                return Err(format!("machine {number}: `{bad}` is neither an address nor a user"));
+                return Err(format!("machine {number}: `{bad}` is not a valid address or user"));
             }
         }
         Ok(())
     }
 
-    /// Where Labrys keeps its things on the machines.
+    /// Returns Labrys's working directory on the machines.
     pub fn directory(&self) -> &Path {
         self.directory.as_deref().unwrap_or(Path::new(DEFAULT_DIRECTORY))
     }
 
-    /// The same inventory of the first `count` machines alone.
+    /// Returns the inventory restricted to its first `count` machines.
     pub fn first(&self, count: usize) -> Inventory {
         Inventory { machines: self.machines.iter().take(count).cloned().collect(), ..self.clone() }
     }
 
-    /// How a machine is reached, with what the inventory says for all.
+    /// Returns a machine's login settings, with the inventory's defaults applied.
     pub fn login(&self, machine: &Machine) -> Login {
         Login {
             name: machine.name.clone(),
@@ -169,53 +169,53 @@ impl Inventory {
     }
 }
 
-/// Whether a path means nothing else to a shell.
-pub(super) fn is_plain(path: &str) -> bool {
+/// Returns whether `path` has no shell metacharacters.
+pub(super) fn is_shell_safe(path: &str) -> bool {
     path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+".contains(&byte))
 }
 
-/// Empty: none was given.
+/// Reads the file at the given path. Rejects an empty inventory, which would mean that none was given.
 impl FromStr for Inventory {
     type Err = String;
 
     fn from_str(path: &str) -> Result<Inventory, String> {
         let inventory = Inventory::read(Path::new(path))?;
         if inventory.machines.is_empty() {
-            return Err(format!("{path}: no machine in it; add them as in docs/ssh.md"));
+            return Err(format!("{path}: no machines are listed. See docs/ssh.md"));
         }
         Ok(inventory)
     }
 }
 
 impl Machine {
-    /// Its address, looked up if it is a name.
+    /// Returns the IP address, resolving a host name if necessary.
     pub fn ip_address(&self) -> Result<IpAddr, String> {
         if let Ok(address) = self.host().parse() {
             return Ok(address);
         }
         let found = (self.host(), 0).to_socket_addrs().map_err(|error| error.to_string());
-        let first = found.and_then(|mut found| found.next().ok_or_else(|| "it has no address".to_owned()));
+        let first = found.and_then(|mut found| found.next().ok_or_else(|| "no address found".to_owned()));
         first.map(|address| address.ip()).map_err(|error| {
             format!(
-                "{}: `{}` cannot be looked up: {error}; give its address in hosts.toml",
+                "{}: cannot resolve `{}`: {error}. Set its IP address in hosts.toml",
                 self.name,
                 self.host()
             )
         })
     }
 
-    /// Its address without the port.
+    /// Returns the address without the port.
     pub fn host(&self) -> &str {
         self.host_and_port().0
     }
 
-    /// Where clients reach the node, if the address says so.
-    pub fn port_of_clients(&self) -> Option<u16> {
+    /// Returns the client port, if the address has one.
+    pub fn client_port(&self) -> Option<u16> {
         self.host_and_port().1
     }
 
     fn host_and_port(&self) -> (&str, Option<u16>) {
-        // An address of version 6 has colons, too, and is in brackets if a port follows.
+        // An IPv6 address also contains colons. It is bracketed if a port follows.
         let parts =
             self.address.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']'));
         match parts.map(|(host, port)| (host, port.parse::<u16>())) {
@@ -225,7 +225,8 @@ impl Machine {
     }
 }
 
-/// Reads `[[hosts]]`, a table for each machine, or `[hosts]`, a line `name = "address"` for each, in the order of their names: `n10` comes after `n2`.
+/// Deserializes `[[hosts]]` tables, or a `[hosts]` table of `name = "address"` lines. The latter are sorted naturally:
+/// `n2` before `n10`.
 fn machines<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Machine>, D::Error> {
     struct Machines;
 
@@ -255,18 +256,18 @@ fn machines<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Machine>, 
     deserializer.deserialize_any(Machines)
 }
 
-/// How a machine is reached.
+/// The ssh settings of one machine.
 #[allow(missing_docs, reason = "the names say it")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Login {
     pub name: String,
-    /// What ssh is told to connect to.
+    /// The destination argument of ssh.
     pub target: String,
     pub user: Option<String>,
     pub key: Option<PathBuf>,
     pub port: Option<u16>,
     pub sudo: bool,
-    /// Where the machine's key is looked up.
+    /// The known-hosts file.
     pub known_hosts: Option<PathBuf>,
 }
 
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_has_the_settings_of_the_inventory_unless_it_has_its_own() {
+    fn machine_settings_override_the_defaults() {
         let inventory = read(
             "user = \"all\"\nkey = \"/k\"\nsudo = true\n[[hosts]]\nname = \"n1\"\naddress = \"10.0.0.1\"\n\
              [[hosts]]\nname = \"n2\"\naddress = \"10.0.0.2\"\nssh-address = \"second\"\nuser = \"one\"\nport = 2222\nsudo = false",
@@ -300,14 +301,14 @@ mod tests {
     }
 
     #[test]
-    fn a_running_cluster_needs_a_line_for_each_node() {
+    fn the_short_form_supports_ports_and_sorts_naturally() {
         let inventory = read(
             "[hosts]\nn2 = \"db2:2380\"\nn1 = \"10.0.0.1:2379\"\nn3 = \"[fd00::3]:2379\"\nn4 = \"fd00::4\"",
         )
         .expect("valid");
         let machines = inventory.machines.iter();
         let parts: Vec<_> =
-            machines.map(|machine| (&*machine.name, machine.host(), machine.port_of_clients())).collect();
+            machines.map(|machine| (&*machine.name, machine.host(), machine.client_port())).collect();
         let expected = [
             ("n1", "10.0.0.1", Some(2379)),
             ("n2", "db2", Some(2380)),
@@ -325,7 +326,7 @@ mod tests {
         assert_eq!(read(on_one_machine).expect("valid").machines.len(), 2);
         let problem =
             read(&format!("faults = true\n{on_one_machine}")).expect_err("links are between machines");
-        assert!(problem.contains("machine 2: `127.0.0.1:2` is the address of another one"), "{problem}");
+        assert!(problem.contains("machine 2: `127.0.0.1:2` is already in use"), "{problem}");
     }
 
     #[test]
@@ -347,12 +348,12 @@ mod tests {
             ("hosts = 3", "expected machines: [[hosts]]"),
             ("[hosts]\nn1 = 2379", "expected a string"),
             ("faults = true\nprocess = { restart = \"systemctl start x\" }", "missing field `pid`"),
-            ("directory = \"/tmp\"", "directory: `/tmp` is not such as"),
+            ("directory = \"/tmp\"", "directory: `/tmp` is not allowed"),
             ("directory = \"/tmp/a b\"", "directory: `/tmp/a b`"),
-            ("[[hosts]]\nname = \"a b\"\naddress = \"x\"", "machine 1: `a b` is not a name"),
-            ("[[hosts]]\nname = \"n1\"\naddress = \"-oProxyCommand=x\"", "is neither an address"),
-            (&format!("{one}{one}"), "machine 2: there is a machine `n1` already"),
-            (&format!("{one}{}", one.replace("n1", "n2")), "machine 2: `10.0.0.1` is the address of another"),
+            ("[[hosts]]\nname = \"a b\"\naddress = \"x\"", "machine 1: `a b` is not a valid name"),
+            ("[[hosts]]\nname = \"n1\"\naddress = \"-oProxyCommand=x\"", "is not a valid address"),
+            (&format!("{one}{one}"), "machine 2: duplicate name `n1`"),
+            (&format!("{one}{}", one.replace("n1", "n2")), "machine 2: `10.0.0.1` is already in use"),
         ] {
             let problem = read(text).expect_err(text);
             assert!(

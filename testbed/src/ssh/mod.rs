@@ -1,21 +1,18 @@
-//! [`SshTestbed`]: nodes that are machines reached by ssh, each with an agent.
+//! [`SshTestbed`]: nodes on remote machines, each with an agent and one ssh connection.
 //!
-//! - [`Inventory`]: the machines, as `hosts.toml` lists them.
-//! - `command`: what ssh is told, and what it says when it fails, in words that help; `programs`: what is sent to a machine;
-//!   `transport`: the channel to an agent.
-//! - [`heal_machines`]: what `labrys heal` does; [`examine_machines`]: what `labrys doctor --hosts` does.
+//! [`Inventory`] lists the machines. [`heal_machines`] implements `labrys heal`, and [`examine_machines`] `labrys
+//! doctor --hosts`.
 //!
-//! One connection per machine. On the machine everything is in one directory: `bin/` with the programs, by checksum, which stay
-//! for the next run, and `runs/RUN/NODE/`, which goes when the run has ended and its logs are here. The page for users is
-//! `docs/ssh.md`.
+//! Each machine has one working directory. `bin/` caches uploaded programs by checksum across runs. `runs/RUN/NODE/` is
+//! removed once the run has ended and its logs are downloaded. See `docs/ssh.md`.
 
-mod checkup;
 mod command;
+mod doctor;
 mod inventory;
 mod programs;
-mod sent;
 mod signature;
 mod transport;
+mod upload;
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -30,25 +27,27 @@ use serde::{Deserialize, Serialize};
 
 use super::disks::DATA_DIRECTORIES;
 use super::{RunningProcess, TestbedNode};
-use crate::agent::protocol::{AgentSetup, Answer, Ending, MAXIMUM_LINE_BYTES, Work};
-use crate::agent::{AgentConnection, Agents, Channel, ConnectionWatch, OPENS_WITHIN, SILENCE_MS, Transport};
-use inventory::is_plain;
+use crate::agent::protocol::{AgentSetup, CleanupReport, MAXIMUM_LINE_BYTES, Response, Work};
+use crate::agent::{
+    AgentConnection, Agents, CONNECT_TIMEOUT, Channel, HEARTBEAT_TIMEOUT_MS, Transport, Watchdog,
+};
+use inventory::is_shell_safe;
 use programs::Program;
-use sent::SentFile;
 use transport::SshTransport;
+use upload::UploadFile;
 
-pub use checkup::examine_machines;
+pub use doctor::examine_machines;
 pub use inventory::{Inventory, Login, Machine};
-pub use sent::Sent;
+pub use upload::Upload;
 
-/// In a node's directory: the files of the description's directory.
+/// The subdirectory of a node's directory that receives the files of the system description.
 pub const SYSTEM_DIRECTORY: &str = "system";
 
-/// How long the healing of a machine may take, without a word from it: an agent may wait for the harness it had a moment ago, for what
-/// has begun, and for faults that are hard to undo; then it is killed, and all that is done once more without it.
-const HEALS_WITHIN: Duration = Duration::from_secs(240);
+/// Idle timeout while a machine is healed. An agent may wait for its harness, for in-flight actions and for slow undos;
+/// it is then killed, and the cleanup runs again without it.
+const HEAL_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// A testbed as data: what is in the nemesis's journal, and what `labrys heal` needs.
+/// The serializable description of the testbed, stored in the nemesis journal for `labrys heal`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SshTestbedConfig {
     /// The machines.
@@ -57,30 +56,32 @@ pub struct SshTestbedConfig {
     pub nodes: Vec<TestbedNode>,
 }
 
-/// Machines that are reached by ssh, with an agent on each.
+/// Remote machines reached by ssh, each with an agent.
 pub struct SshTestbed {
-    /// The testbed as data.
+    /// The serializable description.
     pub config: SshTestbedConfig,
     hosts: Vec<AgentConnection>,
-    /// Where this very program is on the machines.
+    /// The path of the `labrys` executable on the machines.
     pub labrys: PathBuf,
-    /// Where the program that was sent is on the machines, if there is one.
+    /// The path of the uploaded node program on the machines, if any.
     pub program: Option<PathBuf>,
 }
 
 impl SshTestbed {
-    /// Connects to the first `count` machines, all at once, sends them this very program and what nodes need, and starts an agent on each.
-    /// `run` is the name of the run's directory on the machines; `process` says how the nodes' processes are found that run already. If one cannot be used,
-    /// nothing of the run stays on the others.
+    /// Connects to the first `count` machines in parallel, uploads this executable and `upload`, and starts an agent on
+    /// each.
+    ///
+    /// `run` names the run's directory on the machines. `process` says how to find externally managed node processes.
+    /// If any machine fails, the others are cleaned up.
     pub fn build(
         inventory: &Inventory,
         count: usize,
         run: &str,
         run_tag: &RunTag,
-        needed: Sent<'_>,
+        upload: Upload<'_>,
         process: Option<&RunningProcess>,
     ) -> Result<SshTestbed> {
-        let files = needed.directory.map(sent::files_below).transpose()?.unwrap_or_default();
+        let files = upload.directory.map(upload::files_below).transpose()?.unwrap_or_default();
         let inventory = inventory.first(count);
         let runs = inventory.directory().join("runs").join(run);
         let nodes = inventory.machines.iter().map(|machine| {
@@ -91,7 +92,7 @@ impl SshTestbed {
         let read =
             |name: &str, path: &Path| Program::read(name, path).with_context(|| path.display().to_string());
         let mut programs = vec![read("labrys", Path::new("/proc/self/exe"))?];
-        if let Some(path) = needed.program {
+        if let Some(path) = upload.program {
             programs.push(read(&path.file_name().unwrap_or_default().to_string_lossy(), path)?);
         }
         let labrys = programs[0].on(inventory.directory());
@@ -108,14 +109,14 @@ impl SshTestbed {
                 node: node.name.clone(),
                 addresses: addresses.clone(),
                 directory: node.directory.clone(),
-                silence_ms: SILENCE_MS,
+                silence_ms: HEARTBEAT_TIMEOUT_MS,
                 real_clock: inventory.real_clock,
                 process: process.cloned(),
             };
             let connection = AgentConnection::open(setup, Box::new(transport));
             connection.map_err(|error| error.to_string())
         };
-        let connected = at_once(inventory.machines.iter().zip(&nodes), connect);
+        let connected = in_parallel(inventory.machines.iter().zip(&nodes), connect);
         let mut problems: Vec<String> =
             connected.iter().filter_map(|host| host.as_ref().err().cloned()).collect();
         let hosts: Vec<AgentConnection> = connected.into_iter().flatten().collect();
@@ -124,54 +125,54 @@ impl SshTestbed {
                 let sent = send_files(host, &node.directory.join(SYSTEM_DIRECTORY), &files);
                 sent.map_err(|error| error.to_string())
             };
-            problems.extend(at_once(hosts.iter().zip(&nodes), send).into_iter().filter_map(Result::err));
+            problems.extend(in_parallel(hosts.iter().zip(&nodes), send).into_iter().filter_map(Result::err));
         }
         if !problems.is_empty() {
-            problems.extend(end_agents(&hosts, true));
+            problems.extend(stop_agents(&hosts, true));
             bail!(problems.join("\n"));
         }
         Ok(SshTestbed { config: SshTestbedConfig { inventory, nodes }, hosts, labrys, program })
     }
 
-    /// Sees that the nodes' processes are found, where it is known how: a fault without a process would have no effect.
+    /// Checks that the `process` command finds every node's process. Without one, faults would have no effect.
     pub(super) fn find_processes(&self) -> Result<()> {
         let Some(process) = &self.config.inventory.process else { return Ok(()) };
         let find = |host: &AgentConnection| match host.daemon() {
             Ok(Some(_)) => Ok(()),
             Ok(None) => Err(format!(
-                "{}: `{}` prints no number of a running process. Change `process` in hosts.toml",
+                "{}: `{}` did not print the PID of a running process. Change `process` in hosts.toml",
                 host.name(),
                 process.pid
             )),
             Err(error) => Err(error.to_string()),
         };
-        all(at_once(&self.hosts, find)).map(drop)
+        all(in_parallel(&self.hosts, find)).map(drop)
     }
 
-    /// Its hosts, in the order of the machines.
+    /// Returns the hosts, in inventory order.
     pub fn hosts(&self) -> Vec<Arc<dyn Host>> {
         self.hosts.iter().map(|host| Arc::new(host.clone()) as Arc<dyn Host>).collect()
     }
 
-    /// The agents as one nemesis, with its journal at `journal`.
+    /// Returns the agents as one nemesis that writes its journal to `journal`.
     pub fn agents(&self, run_tag: &RunTag, journal: &Path) -> Result<Agents, labrys_nemesis::JournalError> {
         let testbed = serde_json::json!({ "ssh": self.config, "signature": self.config.sign() });
         Agents::new(self.hosts.iter().cloned(), run_tag, journal, &testbed)
     }
 
-    /// Copies what the nodes have written to `to/NODE/`, their data only if `with_data`; in words what could not be copied.
+    /// Downloads each node's files to `to/NODE/`, including its data only if `with_data`. Returns the error messages.
     pub fn collect(&self, to: &Path, with_data: bool) -> Vec<String> {
         let collect = |(host, node): (&AgentConnection, &TestbedNode)| {
-            let failed = |error| format!("the files of {}: {error}", node.name);
+            let failed = |error| format!("downloading the files of {}: {error}", node.name);
             let files = host.list_files(&node.directory).map_err(failed)?;
             let is_data = |file: &Path| DATA_DIRECTORIES.iter().any(|directory| file.starts_with(directory));
             let is_sent = |file: &Path| file.starts_with(SYSTEM_DIRECTORY);
             let wanted = files.keys().filter(|file| !is_sent(file) && (with_data || !is_data(file)));
             wanted.into_iter().try_for_each(|file| {
-                // A machine names files of its own, and of nobody else.
+                // Reject path traversal from an untrusted machine.
                 if !file.components().all(|part| matches!(part, std::path::Component::Normal(_))) {
                     return Err(format!(
-                        "the files of {}: {} is none below its directory",
+                        "downloading the files of {}: {} is outside the node's directory",
                         node.name,
                         file.display()
                     ));
@@ -180,37 +181,37 @@ impl SshTestbed {
                 copied.map(drop).map_err(failed)
             })
         };
-        at_once(self.hosts.iter().zip(&self.config.nodes), collect)
+        in_parallel(self.hosts.iter().zip(&self.config.nodes), collect)
             .into_iter()
             .filter_map(Result::err)
             .collect()
     }
 
-    /// Ends the agents, which end whatever they have started, and removes the nodes' directories if `remove`; in words what went
-    /// wrong.
+    /// Shuts down the agents and everything they started, and deletes the nodes' directories if `remove`. Returns the
+    /// error messages.
     pub fn finish(&self, remove: bool) -> Vec<String> {
-        end_agents(&self.hosts, remove)
+        stop_agents(&self.hosts, remove)
     }
 }
 
-fn end_agents(hosts: &[AgentConnection], remove: bool) -> Vec<String> {
+fn stop_agents(hosts: &[AgentConnection], remove: bool) -> Vec<String> {
     let end = |host: &AgentConnection| {
         let answer = host.call(Work::Finish { remove });
         host.close();
         let name = host.name();
         match answer {
-            Ok(Answer::Finished(Ending { left, .. })) if left.is_empty() => Ok(()),
-            Ok(Answer::Finished(Ending { left, .. })) => {
+            Ok(Response::Finished(CleanupReport { left, .. })) if left.is_empty() => Ok(()),
+            Ok(Response::Finished(CleanupReport { left, .. })) => {
                 Err(format!("{name} is not clean: {}", left.join("; ")))
             }
             Ok(other) => Err(format!("the agent of {name} answered {other:?}")),
             Err(error) => Err(format!("the agent of {name}: {error}")),
         }
     };
-    at_once(hosts, end).into_iter().filter_map(Result::err).collect()
+    in_parallel(hosts, end).into_iter().filter_map(Result::err).collect()
 }
 
-fn send_files(host: &AgentConnection, directory: &Path, files: &[SentFile]) -> Result<(), HostError> {
+fn send_files(host: &AgentConnection, directory: &Path, files: &[UploadFile]) -> Result<(), HostError> {
     for file in files {
         let path = directory.join(&file.path);
         host.write_file(&path, &file.content)?;
@@ -221,17 +222,17 @@ fn send_files(host: &AgentConnection, directory: &Path, files: &[SentFile]) -> R
     Ok(())
 }
 
-/// A run directory may come from somebody else: what its journal says of machines is looked at as a file of the user's is.
-fn refuse_foreign(config: &SshTestbedConfig) -> Result<(), String> {
+/// Validates the machines in a journal like user input, because a run directory may come from someone else.
+fn validate_journal(config: &SshTestbedConfig) -> Result<(), String> {
     config.inventory.check()?;
     let ours = config.inventory.directory();
     let is_ours = |directory: &Path| {
         let below = directory.strip_prefix(ours).map(|rest| rest.to_string_lossy().into_owned());
-        below.is_ok_and(|rest| !rest.split('/').any(|part| part == "..") && is_plain(&rest))
+        below.is_ok_and(|rest| !rest.split('/').any(|part| part == "..") && is_shell_safe(&rest))
     };
     match config.nodes.iter().find(|node| !is_ours(&node.directory)) {
         Some(node) => Err(format!(
-            "the journal says that {} has its directory at {}, which is not below {}: only Labrys writes journals",
+            "invalid journal: the directory of {} is {}, which is outside {}",
             node.name,
             node.directory.display(),
             ours.display()
@@ -240,47 +241,47 @@ fn refuse_foreign(config: &SshTestbedConfig) -> Result<(), String> {
     }
 }
 
-/// Of this program, for the agent of a directory.
+/// Returns the `labrys` arguments for an agent subcommand.
 fn agent_arguments(verb: &str, directory: &Path) -> Vec<String> {
     ["agent", verb, "--directory", &directory.to_string_lossy()].map(str::to_owned).to_vec()
 }
 
-/// Heals all machines of a run from what its journal says of them, all at once: what came of each, by node. With `force`, also if the run
-/// is still under way.
+/// Heals all machines of a run in parallel, and returns the result for each node. With `force`, also heals a run that
+/// is still active.
 pub fn heal_machines(
     config: &SshTestbedConfig,
     force: bool,
-) -> std::io::Result<Vec<(String, Result<Ending, String>)>> {
-    refuse_foreign(config).map_err(std::io::Error::other)?;
+) -> std::io::Result<Vec<(String, Result<CleanupReport, String>)>> {
+    validate_journal(config).map_err(std::io::Error::other)?;
     let programs = Arc::new(vec![Program::read("labrys", Path::new("/proc/self/exe"))?]);
     let heal = |(machine, node): (&Machine, &TestbedNode)| {
         let mut arguments = agent_arguments("heal", &node.directory);
         arguments.extend(force.then(|| "--force".to_owned()));
         let transport = SshTransport::new(&config.inventory, machine, &programs, arguments);
-        let connection_watch = ConnectionWatch::watched(OPENS_WITHIN).map_err(|error| error.to_string())?;
+        let watchdog = Watchdog::start(CONNECT_TIMEOUT).map_err(|error| error.to_string())?;
         let silent = |reason: String| {
-            let silent_for = connection_watch.was_silent_for();
-            silent_for.map_or(reason, |silent| {
+            let idle_for = watchdog.timed_out_after();
+            idle_for.map_or(reason, |silent| {
                 format!("{}: nothing was received for {} s", node.name, silent.as_secs())
             })
         };
-        let Channel { reader, complaint, writer } =
-            transport.open(&connection_watch).map_err(|no_channel| silent(no_channel.reason))?;
-        connection_watch.allow(HEALS_WITHIN);
+        let Channel { reader, close_reason, writer } =
+            transport.open(&watchdog).map_err(|connect_error| silent(connect_error.reason))?;
+        watchdog.set_timeout(HEAL_TIMEOUT);
         let mut text = String::new();
         let read = reader.take(MAXIMUM_LINE_BYTES).read_to_string(&mut text);
         drop(writer);
         match serde_json::from_str(&text) {
             Ok(ending) => Ok(ending),
-            Err(_) => Err(silent(read.err().map_or_else(complaint, |error| error.to_string()))),
+            Err(_) => Err(silent(read.err().map_or_else(close_reason, |error| error.to_string()))),
         }
     };
-    let healed = at_once(config.inventory.machines.iter().zip(&config.nodes), heal);
+    let healed = in_parallel(config.inventory.machines.iter().zip(&config.nodes), heal);
     Ok(config.nodes.iter().map(|node| node.name.clone()).zip(healed).collect())
 }
 
-/// Does `work` for each item, all at once; what came of it, in order.
-fn at_once<I: Send, T: Send>(
+/// Runs `work` on each item in its own thread. Returns the results in order.
+fn in_parallel<I: Send, T: Send>(
     items: impl IntoIterator<Item = I>,
     work: impl Fn(I) -> Result<T, String> + Sync,
 ) -> Vec<Result<T, String>> {
@@ -292,7 +293,7 @@ fn at_once<I: Send, T: Send>(
     })
 }
 
-/// All of them, or all that went wrong.
+/// Returns all values, or one error that lists every failure.
 pub(super) fn all<T>(results: impl IntoIterator<Item = Result<T, String>>) -> Result<Vec<T>> {
     let (done, problems): (Vec<_>, Vec<_>) = results.into_iter().partition(Result::is_ok);
     if !problems.is_empty() {

@@ -1,4 +1,4 @@
-//! [`Program`]: what a machine needs to have, told apart by its checksum.
+//! [`Program`]: an executable to upload, identified by its checksum.
 
 use std::fs::File;
 use std::io::Read;
@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-/// A program of this machine, which others get.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Program {
     pub name: String,
@@ -38,7 +37,7 @@ impl Program {
         format!("{name}-{}", &sum[..16])
     }
 
-    /// Where it is on a machine whose directory this is.
+    /// Returns the program's remote path under the working directory `directory`.
     pub fn on(&self, directory: &Path) -> PathBuf {
         directory.join("bin").join(Program::file_name(&self.name, &self.sum))
     }

@@ -1,4 +1,4 @@
-//! [`SshTransport`]: a channel to an agent by way of `ssh`, over which the programs that the machine needs are sent first.
+//! [`SshTransport`]: opens a channel to an agent over `ssh`, after uploading any missing programs.
 
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
@@ -13,28 +13,29 @@ use super::command::{SSH, arguments, explain, script};
 use super::inventory::{Inventory, Login, Machine};
 use super::programs::Program;
 use crate::agent::protocol::read_line;
-use crate::agent::{Channel, ConnectionWatch, NoChannel, Transport};
+use crate::agent::{Channel, ConnectError, Transport, Watchdog};
 use crate::process::lock;
 
-/// More of what ssh says is not kept: its last words tell.
-const KEPT_BYTES: usize = 16 * 1024;
+/// How much of the end of ssh's standard error is kept.
+const STDERR_TAIL_BYTES: usize = 16 * 1024;
 
-/// What a machine says before it becomes the program, its shell's greeting included; and a line of that.
+/// Limits on the remote shell's output before it executes the program, including any login banner: in total, and per
+/// line.
 const GREETING_BYTES: usize = 1 << 20;
 const GREETING_LINE_BYTES: u64 = 64 << 10;
 
-/// How long ssh's last words may take once it has ended: what it has started may hold on to its standard error.
-const SAID_WITHIN: Duration = Duration::from_secs(5);
+/// Time to wait for ssh's standard error after it exits. A child of ssh may keep the pipe open.
+const STDERR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// So much of a program is sent before that is told to be a sign of life.
-const SENT_BYTES: usize = 64 << 10;
+/// Upload chunk size. Each chunk resets the watchdog.
+const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
 
-/// A way to the agent of a node, or to another part of `labrys agent`.
+/// Runs a `labrys agent` subcommand on a machine over ssh.
 pub(super) struct SshTransport {
     login: Login,
-    /// Where Labrys keeps its things on the machine.
+    /// Labrys's working directory on the machine.
     directory: PathBuf,
-    /// What the machine needs; it becomes the first.
+    /// The programs to upload. The first one is executed.
     programs: Arc<Vec<Program>>,
     arguments: Vec<String>,
 }
@@ -50,126 +51,117 @@ impl SshTransport {
         SshTransport { login, directory, programs: Arc::clone(programs), arguments }
     }
 
-    fn no_channel(&self, said: &str) -> NoChannel {
-        let (reason, is_final) = explain(&self.login, said);
-        NoChannel { reason, is_final }
+    fn connect_error(&self, stderr: &str) -> ConnectError {
+        let (reason, is_final) = explain(&self.login, stderr);
+        ConnectError { reason, is_final }
     }
 
-    fn final_problem(&self, problem: &str) -> NoChannel {
-        NoChannel { reason: format!("{}: {problem}", self.login.name), is_final: true }
+    fn fatal_error(&self, problem: &str) -> ConnectError {
+        ConnectError { reason: format!("{}: {problem}", self.login.name), is_final: true }
     }
 
-    fn start(&self, script: &str) -> Result<Connection, NoChannel> {
+    fn start(&self, script: &str) -> Result<Connection, ConnectError> {
         let mut command = Command::new(SSH);
         command.args(arguments(&self.login, script)).stdin(Stdio::piped()).stdout(Stdio::piped());
-        // Not of the terminal's group: Ctrl-C is for the harness, which still needs the machines then.
+        // Use a separate process group: Ctrl-C is meant for the harness, which needs the connection to clean up.
         let spawned = command.stderr(Stdio::piped()).process_group(0).spawn();
         let mut child = spawned.map_err(|error| {
-            self.final_problem(&format!(
+            self.fatal_error(&format!(
                 "`ssh` cannot be started ({error}): install it (sudo apt-get install openssh-client)"
             ))
         })?;
         let (Some(input), Some(output), Some(errors)) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take())
         else {
-            unreachable!("all three were asked to be pipes")
+            unreachable!("all three streams are piped")
         };
-        let (sender, said) = channel();
-        // Nobody may want to hear it.
+        let (sender, stderr) = channel();
+        // The receiver may be gone.
         std::thread::spawn(move || sender.send(final_output(errors)));
-        Ok(Connection { child: Arc::new(Mutex::new(child)), input, output: BufReader::new(output), said })
+        Ok(Connection { child: Arc::new(Mutex::new(child)), input, output: BufReader::new(output), stderr })
     }
 
-    fn furnish(
-        &self,
-        connection: &mut Connection,
-        connection_watch: &ConnectionWatch,
-    ) -> Result<(), NoChannel> {
+    fn upload_programs(&self, connection: &mut Connection, watchdog: &Watchdog) -> Result<(), ConnectError> {
         let mut greeting_bytes = 0;
         loop {
             let line = match read_line(&mut connection.output, GREETING_LINE_BYTES) {
                 Ok(Some(line)) => line,
                 Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                    return Err(self.final_problem(&format!("what its shell says makes no sense: {error}")));
+                    return Err(self.fatal_error(&format!("malformed output from the remote shell: {error}")));
                 }
-                Ok(None) | Err(_) => return Err(self.no_channel(&connection.end())),
+                Ok(None) | Err(_) => return Err(self.connect_error(&connection.end())),
             };
-            connection_watch.note_received();
+            watchdog.record_activity();
             greeting_bytes += line.len();
             if greeting_bytes > GREETING_BYTES {
-                return Err(self.final_problem(&format!(
-                    "its shell has said more than {GREETING_BYTES} bytes and does not begin with the expected text: check what \
+                return Err(self.fatal_error(&format!(
+                    "the remote shell printed more than {GREETING_BYTES} bytes of unexpected output. Check what \
                      `ssh` prints there (~/.bashrc and the like)"
                 )));
             }
             let words: Vec<&str> = line.split_ascii_whitespace().collect();
             match words[..] {
                 ["machine", system, processor] => self.check_machine(system, processor)?,
-                ["need", name] => self.send(name, connection, connection_watch)?,
+                ["need", name] => self.send(name, connection, watchdog)?,
                 ["corrupt", name] => {
-                    return Err(self.final_problem(&format!("{name} did not arrive as it was sent")));
+                    return Err(self.fatal_error(&format!("{name} was corrupted during the upload")));
                 }
                 ["ready"] => return Ok(()),
-                // What the machine has, or a greeting of its shell.
+                // `have`, `stored`, or a login banner.
                 _ => {}
             }
         }
     }
 
-    fn check_machine(&self, system: &str, processor: &str) -> Result<(), NoChannel> {
+    fn check_machine(&self, system: &str, processor: &str) -> Result<(), ConnectError> {
         let ours = std::env::consts::ARCH;
         if system == "Linux" && processor == ours {
             return Ok(());
         }
-        Err(self.final_problem(&format!(
-            "it is {system} on {processor}, and this labrys is for Linux on {ours}: run a labrys that was built for {processor}, from a machine \
+        Err(self.fatal_error(&format!(
+            "the machine runs {system} on {processor}, but this labrys is for Linux on {ours}. Run a labrys that was built for {processor}, from a machine \
              of that kind"
         )))
     }
 
-    fn send(
-        &self,
-        name: &str,
-        connection: &mut Connection,
-        connection_watch: &ConnectionWatch,
-    ) -> Result<(), NoChannel> {
+    fn send(&self, name: &str, connection: &mut Connection, watchdog: &Watchdog) -> Result<(), ConnectError> {
         let Some(program) = self.programs.iter().find(|program| program.name == name) else {
-            return Err(self.final_problem(&format!("it asks for `{name}`, of which nothing is known")));
+            return Err(self.fatal_error(&format!("the machine requested the unknown program `{name}`")));
         };
-        tracing::info!(node = self.login.name, bytes = program.length_bytes, "sending {name}");
+        tracing::info!(node = self.login.name, bytes = program.length_bytes, "uploading {name}");
         let failed = |error: std::io::Error| {
-            self.final_problem(&format!("{} cannot be read: {error}", program.path.display()))
+            self.fatal_error(&format!("{} cannot be read: {error}", program.path.display()))
         };
         let file = File::open(&program.path).map_err(failed)?;
         let mut file = file.take(program.length_bytes);
-        let mut part = vec![0; SENT_BYTES];
+        let mut part = vec![0; UPLOAD_CHUNK_BYTES];
         loop {
             let length = file.read(&mut part).map_err(failed)?;
-            // If the machine takes no more, its shell says why, and ends.
+            // If the write fails, the remote shell prints the reason and exits.
             if length == 0 || connection.input.write_all(&part[..length]).is_err() {
                 return Ok(());
             }
-            connection_watch.note_received();
+            watchdog.record_activity();
         }
     }
 }
 
 impl Transport for SshTransport {
-    /// The machine's programs are looked at each time: what has been damaged since is sent once more.
-    fn open(&self, connection_watch: &ConnectionWatch) -> Result<Channel, NoChannel> {
+    /// Verifies the checksums on every connection, and uploads corrupted programs again.
+    fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError> {
         let script = script(&self.directory, &self.programs, self.login.sudo, &self.arguments);
         let mut connection = self.start(&script)?;
         let child = Arc::clone(&connection.child);
-        connection_watch.is_cut_by(move || end(&child));
-        self.furnish(&mut connection, connection_watch).inspect_err(|_| end(&connection.child))?;
-        let Connection { child, input, output, said } = connection;
+        watchdog.on_close(move || end(&child));
+        self.upload_programs(&mut connection, watchdog).inspect_err(|_| end(&connection.child))?;
+        let Connection { child, input, output, stderr } = connection;
         let login = self.login.clone();
         Ok(Channel {
             writer: Box::new(input),
             reader: Box::new(output),
-            complaint: Box::new(move || {
+            close_reason: Box::new(move || {
                 end(&child);
-                explain(&login, &said.recv_timeout(SAID_WITHIN).unwrap_or_default()).0
+                explain(&login, &stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default()).0
             }),
         })
     }
@@ -179,21 +171,21 @@ struct Connection {
     child: Arc<Mutex<Child>>,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
-    said: Receiver<String>,
+    stderr: Receiver<String>,
 }
 
 impl Connection {
-    /// It has closed its output: what it has said on standard error.
+    /// Reaps ssh after it has closed its output. Returns its standard error.
     fn end(&mut self) -> String {
-        let said = self.said.recv_timeout(SAID_WITHIN).unwrap_or_default();
+        let stderr = self.stderr.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
         end(&self.child);
-        said
+        stderr
     }
 }
 
 fn end(child: &Mutex<Child>) {
     let mut child = lock(child);
-    // Both may have been done before.
+    // The process may have been killed and reaped already.
     let _ = child.kill();
     let _ = child.wait();
 }
@@ -205,7 +197,7 @@ fn final_output(mut errors: ChildStderr) -> String {
         && length > 0
     {
         kept.extend_from_slice(&buffer[..length]);
-        let surplus = kept.len().saturating_sub(KEPT_BYTES);
+        let surplus = kept.len().saturating_sub(STDERR_TAIL_BYTES);
         kept.drain(..surplus);
     }
     String::from_utf8_lossy(&kept).into_owned()

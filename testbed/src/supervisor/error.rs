@@ -1,9 +1,9 @@
-//! [`NoNamespaces`]: why the isolation could not be made, and how to fix it.
+//! [`NoNamespaces`]: explains why namespaces could not be created.
 
 use nix::errno::Errno;
 use thiserror::Error;
 
-/// This machine has none for us. Exit code 255.
+/// This machine does not allow the namespaces that a test needs. Exit code 255.
 #[derive(Debug, Error)]
 #[error("cannot create namespaces ({errno}): {why}. {fix}")]
 #[allow(missing_docs, reason = "the message says what they are")]
@@ -13,32 +13,32 @@ pub struct NoNamespaces {
     pub fix: String,
 }
 
-/// Settings that can forbid namespaces: the value with which they do, one with which they do not, and whether they concern root as well.
-const SETTINGS: [(&str, u64, u64, bool); 4] = [
+/// Sysctls that can forbid namespaces: name, forbidding value, allowing value, and whether they also apply to root.
+const SYSCTLS: [(&str, u64, u64, bool); 4] = [
     ("user.max_user_namespaces", 0, 10_000, false),
     ("user.max_net_namespaces", 0, 10_000, true),
-    // Debian's and Arch's kernels.
+    // Debian and Arch kernels.
     ("kernel.unprivileged_userns_clone", 0, 1, false),
-    // Ubuntu's, from 23.10.
+    // Ubuntu 23.10 and later.
     ("kernel.apparmor_restrict_unprivileged_userns", 1, 0, false),
 ];
 
 const OR_ROOT: &str = "or run labrys as root";
 
-/// The value of a setting of this machine; `None` where it does not know it.
-pub(super) fn setting(name: &str) -> Option<u64> {
+/// Reads a sysctl. Returns `None` if the kernel does not have it.
+pub(super) fn sysctl(name: &str) -> Option<u64> {
     let path = format!("/proc/sys/{}", name.replace('.', "/"));
     std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// The most likely reason for `errno` from `clone(CLONE_NEWUSER | …)`, and what to do about it.
+/// Returns the most likely cause of `errno` from `clone(CLONE_NEWUSER | …)`, and its fix.
 pub(super) fn diagnose(
     errno: Errno,
     is_privileged: bool,
-    setting: impl Fn(&str) -> Option<u64>,
+    sysctl: impl Fn(&str) -> Option<u64>,
 ) -> (String, String) {
-    for (name, forbids, allows, concerns_root) in SETTINGS {
-        if setting(name) == Some(forbids) && (concerns_root || !is_privileged) {
+    for (name, forbids, allows, concerns_root) in SYSCTLS {
+        if sysctl(name) == Some(forbids) && (concerns_root || !is_privileged) {
             let fix = format!("Run `sudo sysctl -w {name}={allows}`, {OR_ROOT}");
             return (format!("{name} is {forbids}"), fix);
         }
@@ -58,7 +58,7 @@ pub(super) fn diagnose(
              systempaths=unconfined), or run labrys as root on the machine itself"
                 .to_owned(),
         ),
-        _ => ("the system refused".to_owned(), "`labrys doctor` says more".to_owned()),
+        _ => ("the kernel refused".to_owned(), "Run `labrys doctor` for details".to_owned()),
     }
 }
 
@@ -67,13 +67,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_setting_that_forbids_namespaces_is_named_with_the_command_that_allows_them() {
-        for (name, forbids, allows, concerns_root) in SETTINGS {
+    fn a_forbidding_sysctl_is_reported_with_its_fix() {
+        for (name, forbids, allows, concerns_root) in SYSCTLS {
             let only = |other: &str| (other == name).then_some(forbids);
             let (why, fix) = diagnose(Errno::EPERM, false, only);
             assert_eq!(why, format!("{name} is {forbids}"));
             assert!(fix.contains(&format!("sudo sysctl -w {name}={allows}`")), "{fix}");
-            // A setting about ordinary users is not the reason if root is refused.
+            // A sysctl for unprivileged users cannot explain a failure for root.
             assert_eq!(diagnose(Errno::EPERM, true, only).0 == why, concerns_root, "{name}");
         }
     }

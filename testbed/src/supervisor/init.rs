@@ -1,6 +1,7 @@
-//! Init: PID 1 inside. Furnishes the namespaces, starts the harness, reaps orphans, forwards signals, ends with the harness.
+//! Init: PID 1 of the test's namespaces. Sets them up, starts the harness, reaps orphans, forwards signals, and exits
+//! with the harness.
 //!
-//! It is a copy of the supervisor's process that has not been executed again, and stays as small: no threads, no runtime.
+//! It is a fork of the supervisor without an exec, so it uses no threads and no async runtime.
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Read, Write};
@@ -21,67 +22,65 @@ use nix::unistd::{Pid, close, setpgid};
 
 use super::MARKER_VARIABLE;
 use super::outside::InitReport;
-use crate::lifecycle::{LifecycleEvent, unix_ms};
+use crate::lifecycle::{LifecycleEvent, ORPHANS_FILE, unix_ms};
 use crate::process;
 
-/// Where init notes the ends of processes whose parent had died before them: of a daemon started by a nemesis that has died, nobody else knows.
-pub const ORPHANS_FILE: &str = "/run/labrys-orphans.jsonl";
-
-/// What init is told. Made by the supervisor, whose memory init has a copy of.
-pub(super) struct InitPlan {
+/// Init's parameters, inherited through the fork.
+pub(super) struct InitConfig {
     pub arguments: Vec<std::ffi::OsString>,
     /// The content of [`MARKER_VARIABLE`].
     pub marker: String,
-    /// User and group outside, if there is a user namespace.
+    /// The outside UID and GID, if a user namespace is used.
     pub user: Option<(u32, u32)>,
-    /// The signal mask of the supervisor before it changed it, for the harness.
+    /// The supervisor's original signal mask, which the harness inherits.
     pub signal_mask: SigSet,
 }
 
 /// Which step failed, and why.
-type Failed = (&'static str, String);
+type SetUpError = (&'static str, String);
 
 const STARTING: &str = "starting the harness";
 
-/// The signals that supervisor and init wait for: those that a user sends to end a program, and a child's end.
-pub(super) fn waited_for() -> SigSet {
+/// The signals that the supervisor and init wait for: termination requests and SIGCHLD.
+pub(super) fn handled_signals() -> SigSet {
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGCHLD].into_iter().collect()
 }
 
-/// The whole life of init; its value is its exit status, which nobody looks at: the report is what counts.
-pub(super) fn main(plan: &InitPlan, supervisors_end: &UnixStream, report_to: &UnixStream) -> isize {
-    // Our copy of the supervisor's end. Were it left open, we could not see the supervisor go.
+/// Runs init. The supervisor ignores the exit status and reads the report instead.
+pub(super) fn main(config: &InitConfig, supervisors_end: &UnixStream, report_to: &UnixStream) -> isize {
+    // Close our copy of the supervisor's end, or we would never see end of file when it dies.
     let _ = close(supervisors_end.as_raw_fd());
-    if !tie_to_supervisor(report_to) {
+    if !die_with_supervisor(report_to) {
         return 1;
     }
-    let report = match furnish(plan).and_then(|()| start_harness(plan)) {
-        Ok(harness) => reap_until_end_of(harness),
+    let report = match set_up_namespaces(config).and_then(|()| start_harness(config)) {
+        Ok(harness) => reap_until_exit(harness),
         Err((stage, detail)) => InitReport::SetUpFailed { stage: stage.to_owned(), detail },
     };
     let line = serde_json::to_vec(&report).unwrap_or_default();
     let mut report_to = report_to;
-    // If the supervisor is gone there is nobody to tell.
+    // This fails only if the supervisor is gone.
     let _ = report_to.write_all(&line);
     0
 }
 
-/// Dies when the supervisor does. False if it has already died: the signal is sent at its death, not for it.
-fn tie_to_supervisor(report_to: &UnixStream) -> bool {
+/// Requests SIGKILL when the supervisor dies. Returns `false` if it has already died, in which case no signal would
+/// come.
+fn die_with_supervisor(report_to: &UnixStream) -> bool {
     if set_pdeathsig(Signal::SIGKILL).is_err() || report_to.set_nonblocking(true).is_err() {
         return false;
     }
-    // `getppid` is 0 for a parent outside the PID namespace; the other end of the pair tells whether it lives.
+    // `getppid` returns 0 for a parent outside the PID namespace, so probe the socket instead.
     let mut stream = report_to;
     let lives = matches!(stream.read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock);
     lives && report_to.set_nonblocking(false).is_ok()
 }
 
-fn furnish(plan: &InitPlan) -> Result<(), Failed> {
-    if let Some((user, group)) = plan.user {
+fn set_up_namespaces(config: &InitConfig) -> Result<(), SetUpError> {
+    if let Some((user, group)) = config.user {
         map_user(user, group).map_err(|error| ("mapping the user", error.to_string()))?;
     }
-    leave_the_terminals_foreground();
+    detach_from_terminal();
     let none: Option<&str> = None;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
         .map_err(|errno| ("making the mounts private", errno.to_string()))?;
@@ -92,17 +91,17 @@ fn furnish(plan: &InitPlan) -> Result<(), Failed> {
     })?;
     mount_run(flags).map_err(|error| ("mounting /run", error.to_string()))?;
     mount_shared_memory(flags).map_err(|errno| ("mounting /dev/shm", errno.to_string()))?;
-    crate::ip::set_loopback_up().map_err(|error| ("setting the loopback device up", format!("{error:#}")))
+    crate::ip::set_loopback_up().map_err(|error| ("bringing up the loopback device", format!("{error:#}")))
 }
 
-/// Root inside is the user outside. Needs no helper: anybody may map himself, once he gives up `setgroups`.
+/// Maps root inside to the user outside. A process may map its own IDs without `newuidmap` once it denies `setgroups`.
 fn map_user(user: u32, group: u32) -> std::io::Result<()> {
     std::fs::write("/proc/self/setgroups", "deny")?;
     std::fs::write("/proc/self/uid_map", format!("0 {user} 1"))?;
     std::fs::write("/proc/self/gid_map", format!("0 {group} 1"))
 }
 
-/// An empty `/run`, for `ip netns` and for the lock of `iptables`; what users have below `/run/user` stays.
+/// Mounts an empty `/run` for `ip netns` and the iptables lock, preserving `/run/user`.
 fn mount_run(flags: MsFlags) -> std::io::Result<()> {
     const USERS: &str = "/run/user";
     const O_PATH: i32 = nix::fcntl::OFlag::O_PATH.bits();
@@ -117,49 +116,50 @@ fn mount_run(flags: MsFlags) -> std::io::Result<()> {
     Ok(())
 }
 
-/// An empty `/dev/shm`: what systems and libraries leave there when they are killed must not outlive the run, nor be what another run finds under
-/// the numbers of its own processes.
+/// Mounts an empty `/dev/shm`, so that segments left by killed processes neither outlive the run nor collide with
+/// another run that has the same PIDs.
 fn mount_shared_memory(flags: MsFlags) -> nix::Result<()> {
     match mount(Some("tmpfs"), "/dev/shm", Some("tmpfs"), flags, Some("mode=1777")) {
-        // A machine that has none needs none.
+        // This machine has no `/dev/shm`.
         Err(Errno::ENOENT) => Ok(()),
         mounted => mounted,
     }
 }
 
-/// A process group of our own, so that Ctrl-C goes to the supervisor alone; and writing to the terminal from there is fine.
+/// Moves to a new process group, so that Ctrl-C reaches only the supervisor, and allows terminal output from the
+/// background.
 #[allow(unsafe_code, reason = "signal(2) has no safe wrapper")]
-fn leave_the_terminals_foreground() {
-    // Neither can fail for a process that has just been made, and without them only Ctrl-C would count twice.
+fn detach_from_terminal() {
+    // Neither call can fail in a new process. At worst, Ctrl-C would be delivered twice.
     let _ = setpgid(Pid::from_raw(0), Pid::from_raw(0));
     for background in [Signal::SIGTTOU, Signal::SIGTTIN] {
-        // SAFETY: SIG_IGN runs no code of ours.
+        // SAFETY: SIG_IGN installs no handler.
         let _ = unsafe { signal(background, SigHandler::SigIgn) };
     }
 }
 
 #[allow(unsafe_code, reason = "pre_exec has no safe form")]
-fn start_harness(plan: &InitPlan) -> Result<Pid, Failed> {
+fn start_harness(config: &InitConfig) -> Result<Pid, SetUpError> {
     let mut command = Command::new("/proc/self/exe");
     command
-        .args(&plan.arguments)
+        .args(&config.arguments)
         .envs(labrys_sanitize::secrets::environment())
-        .env(MARKER_VARIABLE, &plan.marker)
+        .env(MARKER_VARIABLE, &config.marker)
         .env("PATH", process::path_with_system_directories());
     if let Some(name) = std::env::args_os().next() {
         command.arg0(name);
     }
-    let mask = plan.signal_mask;
-    // SAFETY: the closure makes one system call, which may be made between fork and exec, and does not allocate.
+    let mask = config.signal_mask;
+    // SAFETY: the closure makes one async-signal-safe system call and does not allocate.
     unsafe { command.pre_exec(move || mask.thread_set_mask().map_err(std::io::Error::from)) };
     let child = command.spawn().map_err(|error| (STARTING, error.to_string()))?;
-    // Reaped by the loop, not through the handle.
+    // `reap_all` reaps it, so the handle is dropped.
     Ok(Pid::from_raw(child.id().cast_signed()))
 }
 
-/// Waits for signals and children until the harness has ended. Everything else inside ends with us.
-fn reap_until_end_of(harness: Pid) -> InitReport {
-    let signals = waited_for();
+/// Forwards signals and reaps children until the harness exits.
+fn reap_until_exit(harness: Pid) -> InitReport {
+    let signals = handled_signals();
     loop {
         match signals.wait() {
             Ok(Signal::SIGCHLD) => {
@@ -168,7 +168,7 @@ fn reap_until_end_of(harness: Pid) -> InitReport {
                 }
             }
             Ok(signal) => {
-                // Not yet reaped, so the number is still the harness's.
+                // The harness has not been reaped, so its PID cannot have been reused.
                 let _ = kill(harness, signal);
             }
             Err(errno) => {
@@ -179,10 +179,10 @@ fn reap_until_end_of(harness: Pid) -> InitReport {
     }
 }
 
-/// Reaps whoever has ended. One SIGCHLD may stand for many children.
+/// Reaps all exited children, since SIGCHLD coalesces. Returns a report if the harness is among them.
 fn reap_all(harness: Pid) -> Option<InitReport> {
     loop {
-        // First looked at and then reaped, so that an orphan's start time can still be read.
+        // Peek before reaping, while an orphan's start time can still be read.
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         let pid = match waitid(Id::All, flags) {
             Ok(status) => status.pid()?,
@@ -199,13 +199,13 @@ fn reap_all(harness: Pid) -> Option<InitReport> {
             });
         }
         if let Some(start_ticks) = start_ticks {
-            note_orphan(pid, start_ticks, status);
+            log_orphan_exit(pid, start_ticks, status);
         }
     }
 }
 
-/// A note that cannot be written is lost; a full `/run` must not end the test.
-fn note_orphan(pid: Pid, start_ticks: u64, status: WaitStatus) {
+/// Ignores write errors: a full `/run` must not abort the test.
+fn log_orphan_exit(pid: Pid, start_ticks: u64, status: WaitStatus) {
     let (exit_code, killed_by) = match status {
         WaitStatus::Exited(_, code) => (Some(code), None),
         WaitStatus::Signaled(_, signal, _) => (None, Some(signal as i32)),

@@ -1,22 +1,22 @@
-//! Isolation: the process re-executes itself in namespaces of its own, so that nothing it does can be left behind.
+//! Isolation: the process re-executes itself in new namespaces, so that a test can leave nothing behind.
 //!
-//! Three processes, of which the user sees one:
+//! There are three processes:
 //!
 //! ```text
 //! supervisor   what the user started; stays outside, forwards signals, relays the exit code
 //!   └─ init    PID 1 of new user, mount, network, PID, UTS and IPC namespaces; reaps orphans, forwards signals
-//!        └─ harness   /proc/self/exe again, with the same arguments: here `enter` says `Inside`
+//!        └─ harness   /proc/self/exe again, with the same arguments: here `enter` returns `Inside`
 //! ```
 //!
-//! Whichever of them dies, in whatever way, takes the others along: init asks for SIGKILL at the supervisor's death
-//! (`PR_SET_PDEATHSIG`) and ends when the harness does, and when the PID 1 of a PID namespace ends the kernel kills
-//! everything else in it (`pid_namespaces(7)`) and then drops the mounts, links, addresses and packet filter rules that
-//! nobody refers to any more. A process that is privileged already skips the user namespace.
+//! If any of them dies, so do the others. Init requests SIGKILL on the supervisor's death (`PR_SET_PDEATHSIG`), and
+//! exits when the harness does. When PID 1 exits, the kernel kills every process in its namespace
+//! (`pid_namespaces(7)`), and then frees the mounts, links, addresses and iptables rules. A privileged process skips
+//! the user namespace.
 //!
-//! Init and the harness are a process group of their own, so that Ctrl-C reaches the supervisor only, and the harness once,
-//! through the chain. Ctrl-Z stops the supervisor only: a test whose clock is stopped would be worth nothing.
+//! Init and the harness form their own process group. Ctrl-C therefore reaches only the supervisor, which forwards it
+//! exactly once. Ctrl-Z stops only the supervisor, because suspending a test would invalidate it.
 //!
-//! What it is not: a sandbox. The file system and the terminal are the host's, and the code inside is trusted.
+//! This is not a sandbox: the file system and the terminal are the host's, and the code inside is trusted.
 
 mod error;
 mod init;
@@ -29,36 +29,36 @@ use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 pub use error::NoNamespaces;
-pub use init::ORPHANS_FILE;
 pub use namespaces::{Namespaces, namespace_inode};
 
-/// The environment variable by which the harness knows that it is inside; holds a `Marker` as JSON.
+/// The environment variable that tells the harness it is inside the namespaces. Holds a `Marker` as JSON.
 pub const MARKER_VARIABLE: &str = "LABRYS_ISOLATION";
 
-/// What [`enter`] found or did.
+/// The result of [`enter`].
 #[derive(Debug)]
 pub enum Entered {
-    /// This process is the harness, inside.
+    /// This process is the harness, inside the namespaces.
     Inside(TestNamespaces),
-    /// This process is the supervisor, and the harness has come to its end.
+    /// This process is the supervisor, and the harness has exited.
     Finished {
-        /// What to exit with.
+        /// The exit code to relay.
         exit_code: u8,
-        /// One sentence for the user if the harness did not end by itself.
+        /// A message for the user if the harness or init was killed.
         message: Option<String>,
-        /// Somebody asked for an early end: a signal was passed on to the harness.
+        /// Whether a termination signal was forwarded to the harness.
         was_asked_to_end: bool,
     },
 }
 
-/// What the supervisor tells the harness about the world outside.
+/// Describes the host's namespaces to the harness.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Marker {
     user_namespace: bool,
     outside: Namespaces,
 }
 
-/// Proof that this process is inside: whoever configures networks or mounts asks for it, and only this module makes it.
+/// Proof that this process is inside the test's namespaces. Code that configures networks or mounts requires it, and
+/// only this module can create it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TestNamespaces {
     marker: Marker,
@@ -66,26 +66,26 @@ pub struct TestNamespaces {
 }
 
 impl TestNamespaces {
-    /// The namespaces of the supervisor, which must never be changed.
+    /// Returns the supervisor's namespaces, which must never be modified.
     pub fn outside(&self) -> &Namespaces {
         &self.marker.outside
     }
 
-    /// The namespaces that this process was in when it entered.
+    /// Returns the test's namespaces.
     pub fn inside(&self) -> &Namespaces {
         &self.inside
     }
 
-    /// Whether there is a user namespace of our own, that is, whether the user was not privileged.
+    /// Returns whether a user namespace was created, which is the case for an unprivileged user.
     pub fn has_user_namespace(&self) -> bool {
         self.marker.user_namespace
     }
 }
 
-/// Enters the isolation: outside, starts init and the harness and stays until they end; inside, says so. The harness gets these `arguments`, or those of
-/// this process.
+/// Enters the test's namespaces. Outside, this starts init and the harness, and blocks until they exit. Inside, it
+/// returns immediately. The harness gets `arguments`, or by default this process's arguments.
 ///
-/// To be called first thing in `main`, before any thread is started. If it fails, nothing is left behind.
+/// Call it at the start of `main`, before any thread is spawned. On failure, nothing is left behind.
 pub fn enter(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     if let Some(namespaces) = test_namespaces()? {
         return Ok(Entered::Inside(namespaces));
@@ -93,26 +93,28 @@ pub fn enter(arguments: Option<Vec<OsString>>) -> Result<Entered> {
     outside::run(arguments)
 }
 
-/// The isolation that this process is in, if it is: also for processes that the harness started, like the nemesis. An error if only the environment
-/// claims it.
+/// Returns the test's namespaces if this process is inside them. This also works in children of the harness, such as
+/// the nemesis. Fails if the marker variable is set outside them.
 pub fn test_namespaces() -> Result<Option<TestNamespaces>> {
     let Some(text) = std::env::var_os(MARKER_VARIABLE) else { return Ok(None) };
-    let is_false = || {
-        format!("the environment variable {MARKER_VARIABLE} is set, but this process is not inside. Unset it")
+    let stale_marker = || {
+        format!(
+            "the environment variable {MARKER_VARIABLE} is set, but this process is not inside a test's namespaces. Unset it"
+        )
     };
-    let marker: Marker = serde_json::from_slice(text.as_encoded_bytes()).with_context(is_false)?;
+    let marker: Marker = serde_json::from_slice(text.as_encoded_bytes()).with_context(stale_marker)?;
     let inside = Namespaces::of_this_process()?;
     for (what, mine, outer) in [
         ("network", inside.network, marker.outside.network),
         ("mount", inside.mount, marker.outside.mount),
         ("PID", inside.pid, marker.outside.pid),
     ] {
-        ensure!(mine != outer, "{}: the {what} namespace is still the one outside", is_false());
+        ensure!(mine != outer, "{}: the {what} namespace is still the one outside", stale_marker());
     }
     Ok(Some(TestNamespaces { marker, inside }))
 }
 
-/// Whether this process may make namespaces and configure networks as it is: `CAP_SYS_ADMIN` and `CAP_NET_ADMIN`.
+/// Returns whether this process has `CAP_SYS_ADMIN` and `CAP_NET_ADMIN`, and so needs no user namespace.
 pub fn is_privileged() -> Result<bool> {
     const NET_ADMIN: u32 = 12;
     const SYS_ADMIN: u32 = 21;

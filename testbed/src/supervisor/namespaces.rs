@@ -1,7 +1,7 @@
-//! Namespaces by the inode numbers of `/proc/PID/ns/*`, and the few fields of `/proc` that the isolation reads.
+//! Identifies namespaces by the inode numbers of `/proc/PID/ns/*`.
 //!
-//! An inode number names a namespace as long as that namespace lives; the kernel uses it again afterwards. Whoever keeps
-//! one for later must keep something besides that never comes again, such as the start time of a process in it.
+//! The kernel reuses an inode number once its namespace is gone. To identify a namespace later, also record something
+//! unique, such as the start time of a process in it.
 
 use std::os::linux::fs::MetadataExt;
 use std::path::Path;
@@ -20,7 +20,7 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// Those of this process.
+    /// Returns the namespaces of this process.
     pub fn of_this_process() -> Result<Namespaces> {
         let inode = |name: &str| {
             let path = Path::new("/proc/self/ns").join(name);
@@ -35,12 +35,12 @@ impl Namespaces {
     }
 }
 
-/// The inode number of a namespace, by a path such as `/proc/self/ns/net` or `/run/netns/n1`.
+/// Returns the inode number of a namespace file, such as `/proc/self/ns/net` or `/run/netns/n1`.
 pub fn namespace_inode(path: &Path) -> std::io::Result<u64> {
     std::fs::metadata(path).map(|metadata| metadata.st_ino())
 }
 
-/// A hexadecimal mask of this process's status (`CapEff`, `SigIgn`); 0 if the kernel does not write it.
+/// Returns a hexadecimal mask from `/proc/self/status` (`CapEff`, `SigIgn`), or 0 if the field is absent.
 pub(super) fn status_mask(field: &str) -> Result<u64> {
     const STATUS: &str = "/proc/self/status";
     let text = std::fs::read_to_string(STATUS).context(STATUS)?;
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mask_is_found_by_the_whole_name_of_its_field() {
+    fn a_mask_field_must_match_exactly() {
         let status = "Name:\tx\nSigIgn:\t0000000000001001\nCapEff:\t000001ffffffffff\n";
         assert_eq!(mask_in(status, "SigIgn"), 0x1001);
         assert_eq!(mask_in(status, "CapEff"), 0x1ff_ffff_ffff);

@@ -1,4 +1,4 @@
-//! A schedule as operations of the nemesis thread.
+//! Tests of the generator, on a virtual clock.
 
 use std::ops::Range;
 use std::path::Path;
@@ -15,7 +15,7 @@ fn kill(id: u64, at_ms: u64, duration_ms: u64, trigger: Option<Trigger>) -> Sche
 }
 
 #[test]
-fn every_fault_is_applied_and_undone_at_its_time_and_an_undo_comes_before_an_apply_of_the_same_time() {
+fn steps_run_on_time_and_undo_precedes_apply() {
     let faults = vec![kill(0, 10, 20, None), kill(1, 15, 100, None), kill(2, 30, 5, None)];
     let (seen, _) = run_for(300, planned(faults, 0), &[], |_, _| false);
     let expected = [
@@ -30,18 +30,18 @@ fn every_fault_is_applied_and_undone_at_its_time_and_an_undo_comes_before_an_app
 }
 
 #[test]
-fn a_nemesis_that_was_busy_keeps_the_distances_and_the_end_of_the_plan_unless_each_fault_is_needed() {
+fn a_late_nemesis_preserves_spacing_only_if_asked() {
     let faults = vec![
         kill(0, 10, 300, None),
         kill(1, 900, 3_000, None),
         kill(2, 1_800, 200, None),
         kill(3, 4_000, 1_000, None),
     ];
-    // It is free for the first time after two seconds.
-    let steps = |keeps_distances: bool| {
+    // The nemesis is busy for the first two seconds.
+    let steps = |preserves_spacing: bool| {
         let schedule = Schedule { faults: faults.clone() };
         let mut generator = PlannedFaults::new(&schedule, 9_000, Arc::new(ClusterSignals::default))
-            .keeping_distances(keeps_distances);
+            .preserve_spacing(preserves_spacing);
         let (threads, mut now_ns) = (Threads::new(1, Seed(1)), 2_000 * NANOSECONDS_PER_MILLISECOND);
         let mut steps = Vec::new();
         while let Peek::At(at_ns) = generator.peek(&threads.context(now_ns)) {
@@ -73,7 +73,7 @@ fn budget_of(options: &str) -> Option<OutageBudget> {
 }
 
 #[test]
-fn the_outage_budget_is_looked_at_each_second_even_if_all_clients_hang() {
+fn the_outage_budget_is_checked_every_second() {
     let schedule = Schedule { faults: vec![kill(0, 9_000, 20, None)] };
     let planned = PlannedFaults::new(&schedule, 30_000, Arc::new(ClusterSignals::default));
     let next = planned.within(budget_of("outage-budget = 30")).peek(&Threads::new(1, Seed(1)).context(7));
@@ -84,7 +84,7 @@ fn the_outage_budget_is_looked_at_each_second_even_if_all_clients_hang() {
 fn a_late_nemesis_undoes_all_faults_at_once_when_the_outage_budget_is_spent() {
     let faults = vec![kill(0, 0, 1_000, None), kill(1, 0, 20_000, None), kill(2, 25_000, 100, None)];
     let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
-    let mut planned = planned.keeping_distances(true).within(budget_of("outage-budget = 30"));
+    let mut planned = planned.preserve_spacing(true).within(budget_of("outage-budget = 30"));
     let threads = Threads::new(1, Seed(1));
     let mut steps_at = |now_ns: u64| {
         let mut steps = Vec::new();
@@ -97,7 +97,8 @@ fn a_late_nemesis_undoes_all_faults_at_once_when_the_outage_budget_is_spent() {
     assert_eq!(steps_at(9_000 * NANOSECONDS_PER_MILLISECOND), [(0, Action::Undo), (1, Action::Undo)]);
 }
 
-/// The steps of these faults in 30 s with these options, if operations succeed in all seconds but `lost_s`; and how many were skipped.
+/// Runs `faults` for 30 s, with a success in every second outside `lost_s`. Returns the steps and the number of skipped
+/// faults.
 fn with_outage(
     options: &str,
     faults: Vec<Scheduled>,
@@ -105,7 +106,7 @@ fn with_outage(
 ) -> (Vec<(u64, String, i64)>, usize) {
     let budget = budget_of(options);
     let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
-    let (unmet, leader) = (planned.unmet(), Arc::new(Mutex::new(Led { seen: None, newest: 0 })));
+    let (unmet, leader) = (planned.unmet(), Arc::new(Mutex::new(LeaderState { seen: None, newest: 0 })));
     let kind = |second| if lost_s.contains(&second) { EventKind::Info } else { EventKind::Ok };
     let changes: Vec<_> =
         (0..30).map(|second| (second * 1_000 + 500, Change::Completed(kind(second)))).collect();
@@ -122,7 +123,7 @@ fn faults_end_early_and_are_skipped_while_the_outage_budget_is_spent() {
             kill(3, 27_000, 900, None),
         ]
     };
-    // Six seconds are 30 % of the first twenty; seven and one more are that of 27.
+    // The budget is 6 s during the first 20 s. It covers the 7 lost seconds plus one more at 27 s.
     let expected = [
         (1_000, "apply", 0),
         (2_000, "apply", 1),
@@ -152,8 +153,8 @@ fn faults_end_early_and_are_skipped_while_the_outage_budget_is_spent() {
     assert_eq!(with_outage("outage-budget = 30\nrate = 1.0", faults(), 2..9), as_planned, "few operations");
 }
 
-/// The generator's only thread takes its steps for so long, in which it is told of these completions of clients; what it did, when, and how
-/// many faults still wait. `fails` says, of a time and a fault, whether that cannot be undone.
+/// Runs the generator until `ends_ms`, feeding it `changes`. `fails(time, fault)` says whether an undo fails. Returns
+/// the steps with their times, and the number of faults that were not injected.
 fn run_for(
     ends_ms: u64,
     (mut generator, leader, unmet): Planned,
@@ -201,17 +202,17 @@ enum Change {
     Completed(EventKind),
 }
 
-/// The term of who is seen to lead, and the newest in which anybody was known to.
-struct Led {
+/// The term of the visible leader, and the highest term known to have had a leader.
+struct LeaderState {
     seen: Option<u64>,
     newest: u64,
 }
 
-type Planned = (BoxGenerator, Arc<Mutex<Led>>, Unmet);
+type Planned = (BoxGenerator, Arc<Mutex<LeaderState>>, Unmet);
 
-/// These faults in a run that ends then, and who leads: somebody in term 1 at first.
+/// Returns a generator for a run that ends at `ends_ms`, initially with a leader in term 1.
 fn planned(faults: Vec<Scheduled>, ends_ms: u64) -> Planned {
-    let leader = Arc::new(Mutex::new(Led { seen: Some(1), newest: 1 }));
+    let leader = Arc::new(Mutex::new(LeaderState { seen: Some(1), newest: 1 }));
     let shared = Arc::clone(&leader);
     let signals: Signals = Arc::new(move || {
         let led = lock(&shared);
@@ -226,7 +227,7 @@ fn planned(faults: Vec<Scheduled>, ends_ms: u64) -> Planned {
     (planned.boxed(), leader, unmet)
 }
 
-/// The steps of the fault that waits, which is the second one.
+/// Runs one timed and one triggered fault, and returns the steps of the latter.
 fn steps(trigger: Trigger, changes: &[(u64, Change)]) -> (Vec<(u64, String)>, usize) {
     let faults = vec![kill(1, 50, 20, None), kill(2, 30, 100, Some(trigger))];
     let (seen, unmet) = run_for(300, planned(faults, 250), changes, |_, _| false);
@@ -241,15 +242,15 @@ fn applied_and_undone(from_ms: u64, to_ms: u64) -> (Vec<(u64, String)>, usize) {
 }
 
 #[test]
-fn a_fault_with_a_trigger_begins_at_the_next_check_after_its_event_and_lasts_its_duration() {
+fn a_triggered_fault_starts_at_the_next_poll() {
     use Change::{Completed, Leader};
     let after_leader = Trigger::After(Happening::NewLeader);
-    // What happens before it waits does not count.
+    // Events before the trigger is armed do not count.
     assert_eq!(
         steps(after_leader, &[(10, Leader(Some(2))), (83, Leader(Some(3)))]),
         applied_and_undone(90, 190)
     );
-    // Nor does a leader who was only out of sight, when it began to wait or afterwards.
+    // Nor does a leader that was only unreachable for a while.
     let hidden = [(10, Leader(None)), (40, Leader(Some(1))), (60, Leader(None)), (70, Leader(Some(1)))];
     assert_eq!(steps(after_leader, &hidden), (vec![], 1));
     let failed = Trigger::After(Happening::OperationsFailed(2));
@@ -274,7 +275,7 @@ fn a_fault_with_a_condition_ends_with_the_condition_or_after_its_duration() {
 }
 
 #[test]
-fn a_fault_with_a_trigger_ends_with_the_run_and_does_not_begin_without_time_left() {
+fn a_triggered_fault_is_bounded_by_the_end_of_the_run() {
     let no_leader = Trigger::While(Condition::NoLeader);
     let leader_goes = |at_ms| [(at_ms, Change::Leader(None))];
     assert_eq!(steps(no_leader, &leader_goes(150)), applied_and_undone(150, 250));
@@ -293,7 +294,7 @@ fn a_fault_with_a_trigger_ends_with_the_run_and_does_not_begin_without_time_left
 }
 
 #[test]
-fn a_failed_undo_is_repeated_after_longer_and_longer_pauses_while_others_go_on() {
+fn a_failed_undo_is_retried_with_backoff() {
     let run = |ends_ms, fails: &dyn Fn(u64, i64) -> bool| {
         let faults = vec![kill(1, 100, 100, None), kill(2, 2_150, 100, None)];
         let (seen, _) = run_for(20_000, planned(faults, ends_ms), &[], fails);

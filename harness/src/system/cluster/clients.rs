@@ -16,7 +16,7 @@ use crate::config::{ConfigError, invalid};
 use crate::system::{ClientKind, Endpoints, System, Variables};
 
 impl Cluster {
-    /// Clients that take `address` for every node.
+    /// Returns clients that connect to `address` instead of any node.
     pub(crate) fn clients_at(&self, address: SocketAddr) -> Result<Arc<dyn ClientFactory>, ConfigError> {
         let addresses = vec![address.to_string(); self.addresses.len()];
         let mut endpoints = Endpoints { addresses, ..self.endpoints.clone() };
@@ -28,8 +28,10 @@ impl Cluster {
         clients_of(&self.system, &endpoints, &self.clients_log)
     }
 
-    /// Starts as many clients as a run has threads, if they are programs: the first operations must not wait for that. They read once, which is in
-    /// no history. Programs start few at a time, so this can take long; those that have answered stay if it is cancelled.
+    /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs one
+    /// unrecorded read.
+    ///
+    /// Programs start a few at a time, so this can be slow. If it is cancelled, those that have responded keep running.
     pub async fn start_clients(&self, threads: usize, read_timeout: Duration) {
         if matches!(self.system.description.client, ClientKind::Protocol { .. }) {
             return;
@@ -43,12 +45,12 @@ impl Cluster {
                 Some(client)
             });
         }
-        // Held until all have been started, so that each thread finds one of its own.
+        // Hold every client until all have started, so that none is reused.
         started.join_all().await;
     }
 
-    /// A read of a key through each node. It is in no history.
-    pub(super) async fn lets_clients_read(&self) -> Readiness {
+    /// Performs an unrecorded read through each node.
+    pub(super) async fn read_through_each_node(&self) -> Readiness {
         for (node, name) in self.node_names().iter().enumerate() {
             let mut client = self.clients.open(0, node).await.map_err(|error| error.to_string())?;
             let read = Op::new("read", Value::Nil).on_key(Value::Int(0));
@@ -68,7 +70,7 @@ impl Cluster {
     }
 }
 
-/// The clients of these endpoints: those of the protocol, or programs of the user.
+/// Returns the client factory: the protocol's, or one that starts the user's program.
 pub(super) fn clients_of(
     system: &System,
     endpoints: &Endpoints,
@@ -77,7 +79,7 @@ pub(super) fn clients_of(
     match (&system.description.client, &system.protocol) {
         (ClientKind::Program(command), _) => {
             let of_node = |(address, variables): (&String, &Variables)| {
-                // Clients run on this machine, wherever the nodes have these files.
+                // Clients run on this machine, so they use the local copy of the description's files.
                 let mut variables = variables.clone();
                 variables.set("system", system.directory.to_string_lossy());
                 let words = &system.description.words;

@@ -1,4 +1,4 @@
-//! The commands of a description.
+//! Runs the commands of a system description.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,28 +11,29 @@ use super::Cluster;
 use super::health::CHECK_TIMEOUT;
 use crate::system::{NodeStatus, StatusSource};
 
-/// How long a command may take that prepares a node.
-const PREPARED_WITHIN: Duration = Duration::from_secs(120);
+/// Timeout for the commands that prepare a node or form the cluster.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Starts a command in a directory, if the machine has it, and with further directories in `PATH`.
+/// Runs a command in a directory, if it exists, with additional directories in `PATH`.
 const START: &str = "cd \"$1\" 2> /dev/null; PATH=\"$2$PATH\"; shift 2; exec \"$@\"";
 
-/// What the errors of commands say whose program or script is missing. Any other file may be one that a node has not written yet.
+/// Error texts that indicate a missing program or script. Any other missing file may be one that the node has not
+/// written yet.
 const MISSING: [&str; 4] = ["exit status: 126", "exit status: 127", "can't open file", "Cannot find module"];
 
-/// A command of the description, for a node.
+/// A description's command, expanded for one node.
 #[derive(Clone)]
 pub(super) struct CommandLine {
     words: Vec<String>,
     directory: String,
-    /// Directories with the system's programs, each with a colon behind it.
+    /// Directories to prepend to `PATH`, each followed by a colon.
     programs: String,
 }
 
 impl Cluster {
-    /// A command of the description for `node`, which starts in the directory of the description, as clients do.
+    /// Expands a command for `node`. Like clients, it runs in the description's directory.
     pub(super) fn line(&self, node: usize, line: &[String]) -> CommandLine {
-        let directories = present(&self.system.description.program_directories);
+        let directories = join_existing(&self.system.description.program_directories);
         let variables = &self.endpoints.variables[node];
         CommandLine {
             words: variables.fill_line(line),
@@ -41,7 +42,7 @@ impl Cluster {
         }
     }
 
-    /// The same for a command that prepares the node: it starts in the directory of the node, as the node does.
+    /// Expands a `prepare` command. Like the daemon, it runs in the node's directory.
     pub(super) fn preparing_line(&self, node: usize, line: &[String]) -> CommandLine {
         let directory = self.endpoints.variables[node].fill("{directory}");
         CommandLine { directory, ..self.line(node, line) }
@@ -49,7 +50,7 @@ impl Cluster {
 }
 
 impl CommandLine {
-    /// Runs it to its end. An error names it as the description does.
+    /// Runs the command to completion. An error shows it without the shell wrapper.
     pub fn run(&self, host: &dyn Host, within: Duration) -> Result<(), HostError> {
         let start = ["-c", START, "sh", &self.directory, &self.programs];
         let args: Vec<&str> = start.into_iter().chain(self.words.iter().map(String::as_str)).collect();
@@ -63,7 +64,7 @@ impl CommandLine {
     }
 }
 
-/// Whether a command that ended with this error will never succeed.
+/// Returns whether the command's program is missing, so that retrying is pointless.
 pub(super) fn is_missing(error: &HostError) -> bool {
     let HostError::Command { detail, .. } = error else { return false };
     MISSING.iter().any(|words| detail.contains(words))
@@ -75,19 +76,19 @@ pub(super) struct LeadsCommand {
     pub last: Option<(Instant, NodeStatus)>,
 }
 
-/// A command costs more than a question to a protocol.
-const BETWEEN_COMMANDS: Duration = Duration::from_millis(500);
+/// Commands cost more than protocol requests, so their result is cached for this long.
+const CACHE_TTL: Duration = Duration::from_millis(500);
 
 #[async_trait]
 impl StatusSource for LeadsCommand {
     async fn status(&mut self, _digest_at: Option<u64>, timeout: Duration) -> Result<NodeStatus, String> {
         if let Some((at, status)) = &self.last
-            && at.elapsed() < BETWEEN_COMMANDS
+            && at.elapsed() < CACHE_TTL
         {
             return Ok(status.clone());
         }
         let (host, line) = (Arc::clone(&self.host), self.line.clone());
-        // On a busy machine, an interpreter has not even started in the time that a protocol gets.
+        // On a busy machine, a script's interpreter may not even start within the protocol timeout.
         let run = move || line.run(host.as_ref(), timeout.max(CHECK_TIMEOUT)).is_ok();
         let leads = tokio::task::spawn_blocking(run).await.map_err(|error| error.to_string())?;
         let status = NodeStatus { member: 1, leader: leads.then_some(1), ..NodeStatus::default() };
@@ -96,14 +97,14 @@ impl StatusSource for LeadsCommand {
     }
 }
 
-/// Those of the directories that are there, as `PATH` has them.
-pub(crate) fn present(directories: &[PathBuf]) -> String {
+/// Joins the directories that exist, in the format of `PATH`.
+pub(crate) fn join_existing(directories: &[PathBuf]) -> String {
     let there = directories.iter().filter(|directory| directory.is_dir());
     there.map(|directory| directory.to_string_lossy().into_owned()).collect::<Vec<_>>().join(":")
 }
 
 pub(super) fn run_all(host: &dyn Host, lines: &[CommandLine]) -> Result<(), HostError> {
-    lines.iter().try_for_each(|line| line.run(host, PREPARED_WITHIN))
+    lines.iter().try_for_each(|line| line.run(host, PREPARE_TIMEOUT))
 }
 
 #[cfg(test)]
@@ -112,7 +113,7 @@ mod tests {
     use labrys_testbed::LocalHost;
 
     #[test]
-    fn a_command_starts_in_its_directory_and_its_error_names_it_as_the_description_does() {
+    fn a_command_runs_in_its_directory_and_errors_hide_the_wrapper() {
         let root = tempfile::tempdir().expect("a directory");
         let host = LocalHost::of_this_machine("n1", [127, 0, 0, 1].into(), root.path()).expect("a host");
         let run = |words: &[&str], directory: &str| {

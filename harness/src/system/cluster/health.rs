@@ -1,4 +1,4 @@
-//! How the nodes are: asked now, or noted by the [`Watcher`] in the background.
+//! Node health: direct checks, and the state that the [`Watcher`] collects in the background.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,43 +14,44 @@ use super::commands::{CommandLine, LeadsCommand, is_missing};
 use crate::system::watcher::{self, Watcher};
 use crate::system::{NodeStatus, Observation, Processes, Protocol, StatusSource, Unhealthy, agreement};
 
-/// A node that does not answer for so long is taken for one that does not answer.
+/// Timeout for a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The same for a command that looks at a node, or a first operation.
+/// Timeout for a health-check command or a first operation.
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What faults can wait for.
+/// The cluster state that fault triggers depend on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterSignals {
-    /// Who leads, most credibly, and in which term.
+    /// The leader with the highest term, and that term.
     pub leader: Option<(String, u64)>,
-    /// The newest term in which anybody was ever known to lead; 0 if nobody's term is known.
+    /// The highest term known to have had a leader, or 0.
     pub newest_term_led: u64,
-    /// A follower lacks what the leader's log no longer has.
+    /// Whether a follower needs entries that the leader has compacted.
     pub snapshot_in_flight: bool,
 }
 
-/// The answer to a question that is asked until it is yes; the error is what is still missing.
+/// The result of a condition that is polled until it holds. The error says what is still missing.
 pub type Readiness = Result<(), String>;
 
 impl Cluster {
-    /// Whether clients can be let in: observed now, never supposed. An error if they never will be: a daemon has ended by itself.
+    /// Checks whether the cluster is ready for clients. Fails if it never will be, because a daemon has exited.
     pub async fn readiness(&self) -> Result<Readiness> {
-        self.refuse_stopped().await?;
-        match self.ask_all(None).await {
+        self.ensure_not_crashed().await?;
+        match self.status_of_all(None).await {
             Some(answers) => Ok(agreement::is_ready(&answers)),
             None => self.serves().await,
         }
     }
 
-    /// Whether the system is whole again after the faults are gone: all nodes alive, agreed on who leads, and as far as each other, or,
-    /// where they do not say, ready. Says nothing about whether it is *correct*. An error as in [`Cluster::readiness`].
+    /// Checks whether the cluster has recovered from the faults: all nodes are alive, agree on the leader and have
+    /// caught up. Nodes without a status only have to be ready. This says nothing about correctness. Fails like
+    /// [`Cluster::readiness`].
     pub async fn recovery(&self) -> Result<Readiness> {
-        self.blocking(Processes::start_those_ended_by_faults).await?;
-        self.refuse_stopped().await?;
-        match self.ask_all(None).await {
-            Some(answers) => Ok(agreement::is_whole(&answers)),
+        self.blocking(Processes::restart_after_faults).await?;
+        self.ensure_not_crashed().await?;
+        match self.status_of_all(None).await {
+            Some(answers) => Ok(agreement::has_recovered(&answers)),
             None => match self.serves().await? {
                 Ok(()) => self.has_one_leader().await,
                 not_yet => Ok(not_yet),
@@ -58,34 +59,35 @@ impl Cluster {
         }
     }
 
-    /// Who believes to lead, as far as is known at this moment without asking: the most credible first.
+    /// Returns the nodes that last claimed to be the leader, highest term first. Does not block.
     pub fn primaries(&self) -> Vec<String> {
         let watcher = lock(&self.watcher);
         watcher.as_ref().map_or_else(Vec::new, |watcher| watcher.primaries(&self.node_names()))
     }
 
-    /// What the cluster is doing, as far as is known at this moment without asking.
+    /// Returns the last known cluster state. Does not block.
     pub fn signals(&self) -> ClusterSignals {
         let watcher = lock(&self.watcher);
         watcher.as_ref().map_or_else(ClusterSignals::default, |watcher| watcher.signals(&self.node_names()))
     }
 
-    /// What has been seen since the last call. Quick: the looking goes on in the background from the first call on. That a node does not answer is not an
-    /// error.
+    /// Returns the observations since the last call. The first call starts polling in the background. An unresponsive
+    /// node is not an error.
     pub async fn observe(&self) -> Result<Vec<Observation>> {
-        let seen = self.with_watcher(|watcher| watcher.take_seen())?;
-        Ok(self.new_among(seen))
+        let seen = self.with_watcher(|watcher| watcher.take_observations())?;
+        Ok(self.deduplicate(seen))
     }
 
-    /// What only the end of the run shows while the nodes live: digests at one index; and what `observe` would return.
+    /// Like `observe`, plus every node's digest at a common index. Call it at the end of the run, while the nodes are
+    /// alive.
     pub async fn final_observations(&self) -> Result<Vec<Observation>> {
         let mut found = self.final_digests().await;
-        found.extend(self.with_watcher(|watcher| watcher.take_seen())?);
-        Ok(self.new_among(found))
+        found.extend(self.with_watcher(|watcher| watcher.take_observations())?);
+        Ok(self.deduplicate(found))
     }
 
-    /// What is to be seen when all nodes have been torn down: logs read from the beginning, and how the nodes ended, which shows crashes on the
-    /// way down; and what `observe` would return.
+    /// Like `observe`, plus the findings in the complete logs and the final exits, which reveal crashes during
+    /// shutdown. Call it after teardown.
     pub async fn closing_observations(&self) -> Result<Vec<Observation>> {
         let protocol = self.system.protocol.clone();
         let pending = self.blocking(move |processes| {
@@ -102,42 +104,43 @@ impl Cluster {
         let mut found = Vec::new();
         for (node, (from_log, exits)) in pending.await?.into_iter().enumerate() {
             found.extend(from_log);
-            self.with_watcher(|watcher| watcher.note_exits(node, exits));
+            self.with_watcher(|watcher| watcher.record_exits(node, exits));
         }
-        found.extend(self.with_watcher(|watcher| watcher.take_seen())?);
-        Ok(self.new_among(found))
+        found.extend(self.with_watcher(|watcher| watcher.take_observations())?);
+        Ok(self.deduplicate(found))
     }
 
     pub(crate) async fn accepts_connections(&self, nodes: Range<usize>) -> Result<Readiness> {
-        self.refuse_stopped().await?;
+        self.ensure_not_crashed().await?;
         for address in &self.addresses[nodes] {
             match tokio::time::timeout(STATUS_TIMEOUT, TcpStream::connect(address)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return Ok(Err(format!("{address}: {error}"))),
-                Err(_) => return Ok(Err(format!("{address} does not answer"))),
+                Err(_) => return Ok(Err(format!("{address} did not respond"))),
             }
         }
         Ok(Ok(()))
     }
 
-    /// Whether `node` is ready by the command of the description, or else accepts connections.
+    /// Checks that the `ready` command succeeds on `node` or, without one, that the node accepts connections.
     pub(crate) async fn is_up(&self, node: usize) -> Result<Readiness> {
-        self.refuse_stopped().await?;
+        self.ensure_not_crashed().await?;
         match &self.system.description.ready {
             Some(ready) => self.succeeds(node..node + 1, ready).await,
             None => self.accepts_connections(node..node + 1).await,
         }
     }
 
-    /// Whether every node is ready by the command of the description, or else lets a client read.
+    /// Checks that the `ready` command succeeds on every node or, without one, that every node serves a read.
     async fn serves(&self) -> Result<Readiness> {
         match &self.system.description.ready {
             Some(ready) => self.succeeds(0..self.addresses.len(), ready).await,
-            None => Ok(self.lets_clients_read().await),
+            None => Ok(self.read_through_each_node().await),
         }
     }
 
-    /// Whether just one node leads, where a command says so: after a partition an old leader may not have noticed yet.
+    /// Checks that the `leads` command, if any, succeeds on exactly one node. After a partition, a deposed leader may
+    /// not have noticed yet.
     async fn has_one_leader(&self) -> Result<Readiness> {
         let Some(leads) = &self.system.description.leads else { return Ok(Ok(())) };
         let mut leaders = Vec::new();
@@ -148,12 +151,12 @@ impl Cluster {
         }
         Ok(match leaders.len() {
             1 => Ok(()),
-            0 => Err("no node leads".to_owned()),
-            _ => Err(format!("{} lead at the same time", leaders.join(" and "))),
+            0 => Err("no node is the leader".to_owned()),
+            _ => Err(format!("{} are leaders at the same time", leaders.join(" and "))),
         })
     }
 
-    /// Whether a command succeeds for each of these nodes. An error if it never will.
+    /// Checks that a command succeeds on each of `nodes`. Fails if its program is missing.
     async fn succeeds(&self, nodes: Range<usize>, line: &[String]) -> Result<Readiness> {
         let lines: Vec<(usize, CommandLine)> = nodes.map(|node| (node, self.line(node, line))).collect();
         self.blocking(move |processes| {
@@ -179,7 +182,7 @@ impl Cluster {
         }))
     }
 
-    /// How `node` is asked for its status; `None` if it has none.
+    /// Returns the node's status source, if it has one.
     fn source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
         self.protocol_source(node).or_else(|| {
             let line = self.line(node, self.system.description.leads.as_ref()?);
@@ -193,8 +196,9 @@ impl Cluster {
         protocol.status(&self.addresses[node], self.observer_address)
     }
 
-    /// Asks all nodes at once, on new connections: what comes is of this moment. `None` if they have no status.
-    async fn ask_all(&self, digest_at: Option<u64>) -> Option<Vec<Result<NodeStatus, String>>> {
+    /// Requests a fresh status from all nodes in parallel, on new connections. Returns `None` if the protocol has no
+    /// status.
+    async fn status_of_all(&self, digest_at: Option<u64>) -> Option<Vec<Result<NodeStatus, String>>> {
         let mut asking = JoinSet::new();
         for node in 0..self.addresses.len() {
             let mut source = self.protocol_source(node)?;
@@ -209,18 +213,18 @@ impl Cluster {
         Some(answers)
     }
 
-    async fn refuse_stopped(&self) -> Result<()> {
+    async fn ensure_not_crashed(&self) -> Result<()> {
         self.blocking(|processes| {
-            (0..processes.nodes.len()).try_for_each(|node| processes.refuse_stopped(node))
+            (0..processes.nodes.len()).try_for_each(|node| processes.ensure_not_crashed(node))
         })
         .await
     }
 
-    /// Leaves out what has been reported before. Ends of daemons may look alike; the watcher tells them apart.
-    fn new_among(&self, observations: Vec<Observation>) -> Vec<Observation> {
+    /// Removes observations that were already reported. Exits can look identical, so the watcher deduplicates those.
+    fn deduplicate(&self, observations: Vec<Observation>) -> Vec<Observation> {
         let mut reported = lock(&self.reported);
         let is_new = |observation: &Observation| {
-            // Clocks may read the same again, and a node may lead again.
+            // A clock offset may recur, and a node may become the leader again.
             matches!(
                 observation,
                 Observation::Exit { .. } | Observation::Clock { .. } | Observation::Primary { .. }
@@ -229,13 +233,13 @@ impl Cluster {
         observations.into_iter().filter(is_new).collect()
     }
 
-    /// The digests of all nodes that answer at the highest index that all of these have applied.
+    /// Returns the digests of all responsive nodes at the highest index that they have all applied.
     async fn final_digests(&self) -> Vec<Observation> {
-        let answers = self.ask_all(None).await.unwrap_or_default();
+        let answers = self.status_of_all(None).await.unwrap_or_default();
         let Some(index) = answers.into_iter().flatten().map(|status| status.applied).min() else {
             return Vec::new();
         };
-        let answers = self.ask_all(Some(index)).await.unwrap_or_default();
+        let answers = self.status_of_all(Some(index)).await.unwrap_or_default();
         let digests = answers
             .into_iter()
             .zip(self.node_names())

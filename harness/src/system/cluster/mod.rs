@@ -1,7 +1,7 @@
-//! [`Cluster`]: a system on the nodes of a testbed.
+//! [`Cluster`]: a system running on the nodes of a testbed.
 //!
-//! The nodes are asked for their status by a task each ([`Watcher`]), so that a node which is paused or cut off does not delay the others'
-//! answers; who leads is always known without asking. What short looks miss, the logs have: they are read once more at the end.
+//! Each node is polled by its own task ([`Watcher`]), so a paused or partitioned node does not delay the others, and
+//! the leader is always known without a request. The logs are read at the end for whatever polling missed.
 
 mod clients;
 mod commands;
@@ -19,16 +19,16 @@ use labrys_workloads::ClientFactory;
 use super::fresh_keys::FreshKeys;
 use super::node::{all_options, daemon_spec, data_directory, extra_arguments, variables_of};
 use super::watcher::Watcher;
-use super::{Endpoints, Needs, NodePlace, Observation, Processes, System, Variables};
+use super::{Endpoints, Needs, NodeProcess, Observation, Processes, System, Variables};
 use clients::clients_of;
 use commands::{CommandLine, run_all};
 
-pub(super) use commands::present;
+pub(super) use commands::join_existing;
 pub use health::{ClusterSignals, Readiness};
 
-/// A system on the nodes of a testbed. Nodes are named by position: 0 is `n1`.
+/// A system running on the nodes of a testbed. Nodes are identified by index: 0 is `n1`.
 ///
-/// The end of a node that nobody intended counts against the system, unless its exit code says that the environment was the cause.
+/// An unexpected exit counts against the system, unless its exit code or signal points to the environment.
 pub struct Cluster {
     pub(super) system: System,
     processes: Arc<Processes>,
@@ -36,17 +36,17 @@ pub struct Cluster {
     clients_log: PathBuf,
     addresses: Vec<String>,
     clients: Arc<dyn ClientFactory>,
-    /// The nodes run already, and stay when the test ends.
-    pub(super) was_running: bool,
+    /// Whether the cluster is attached, so that Labrys neither starts nor stops it.
+    pub(super) is_attached: bool,
     observer_address: Option<IpAddr>,
     observes_clocks: bool,
     watcher: Mutex<Option<Watcher>>,
-    /// Leaderships and broken invariants are reported once, whoever saw them first.
+    /// Observations already reported, so that each appears once.
     reported: Mutex<BTreeSet<Observation>>,
 }
 
 impl Cluster {
-    /// On `hosts`, each with its directory.
+    /// Creates a cluster on `hosts`, each given with its node's directory. Starts nothing.
     pub fn new(system: &System, hosts: Vec<(Arc<dyn Host>, PathBuf)>, needs: &Needs) -> Result<Cluster> {
         let description = &system.description;
         let refused = |detail: String| anyhow!("{}: {detail}", system.name);
@@ -64,9 +64,9 @@ impl Cluster {
             let spec =
                 daemon_spec(system, needs, &directory, variables, &extra(variables)).map_err(refused)?;
             let data_directory = data_directory(&directory, needs);
-            Ok(NodePlace { host, data_directory, directory, spec })
+            Ok(NodeProcess { host, data_directory, directory, spec })
         };
-        let places: Result<Vec<NodePlace>> = hosts.into_iter().zip(&variables).map(place).collect();
+        let places: Result<Vec<NodeProcess>> = hosts.into_iter().zip(&variables).map(place).collect();
         let seed = needs.running.as_ref().map_or(needs.seed, |running| running.seed);
         let consistency = needs.consistency.clone();
         let endpoints = Endpoints { addresses: addresses.clone(), options, consistency, variables, seed };
@@ -82,7 +82,7 @@ impl Cluster {
             clients_log: needs.clients_log.clone(),
             addresses,
             clients,
-            was_running: needs.running.is_some(),
+            is_attached: needs.running.is_some(),
             observer_address: needs.observer_address,
             observes_clocks: needs.clock.is_some(),
             watcher: Mutex::default(),
@@ -90,12 +90,12 @@ impl Cluster {
         })
     }
 
-    /// Opens the clients.
+    /// Returns the client factory.
     pub fn clients(&self) -> Arc<dyn ClientFactory> {
         Arc::clone(&self.clients)
     }
 
-    /// Drops all packets between `node` and the others, or no longer.
+    /// Isolates `node` from all others, or reconnects it.
     pub(super) async fn cut_off(&self, node: usize, is_cut: bool) -> Result<()> {
         self.blocking(move |processes| {
             let host = &processes.nodes[node].host;
@@ -112,22 +112,22 @@ impl Cluster {
         .await
     }
 
-    /// The names of the nodes, by position.
+    /// Returns the node names, in order.
     pub fn node_names(&self) -> Vec<String> {
         self.processes.nodes.iter().map(|place| place.host.name().to_owned()).collect()
     }
 
-    /// How the daemon on `node` is started; for the nemesis, too.
+    /// Returns how the node's daemon is started. The nemesis uses this for restarts.
     pub fn daemon_spec(&self, node: usize) -> DaemonSpec {
         self.processes.nodes[node].spec.clone()
     }
 
-    /// Where clients reach `node`: `10.0.0.1:7000`.
+    /// Returns the node's client address, such as `10.0.0.1:7000`.
     pub fn client_address(&self, node: usize) -> String {
         self.addresses[node].clone()
     }
 
-    /// Prepares `node` for its first start: its directories, its files, and the commands of the description.
+    /// Prepares `node` for its first start: creates its directories and files, and runs the `prepare` commands.
     pub async fn set_up(&self, node: usize) -> Result<()> {
         let description = &self.system.description;
         let variables = &self.endpoints.variables[node];
@@ -139,15 +139,15 @@ impl Cluster {
         let prepare = description.prepare.iter().map(|line| self.preparing_line(node, line));
         let lines: Vec<CommandLine> = prepare.collect();
         self.blocking(move |processes| {
-            let NodePlace { host, directory, data_directory, spec } = &processes.nodes[node];
-            // What is there is not touched: a node may have been started before.
+            let NodeProcess { host, directory, data_directory, spec } = &processes.nodes[node];
+            // Keep existing data: the node may have been started before.
             let make = "[ -e \"$1\" ] || mkdir -p -- \"$1\"";
             host.run("sh", &["-c", make, "sh", &data_directory.to_string_lossy()])?;
             for (name, text) in files {
                 host.write_file(&directory.join(name), text.as_bytes())?;
             }
             run_all(host.as_ref(), &lines)?;
-            // What was installed long ago survives a power cut.
+            // Sync, so that the installation survives a power cut as it would in production.
             if spec.disk_file.is_some() {
                 let disk = data_directory.parent().unwrap_or(data_directory);
                 host.run("find", &[&disk.to_string_lossy(), "-exec", "sync", "{}", "+"])?;
@@ -157,39 +157,39 @@ impl Cluster {
         .await
     }
 
-    /// Runs the commands that make a cluster of the nodes, on the first of them.
+    /// Runs the `form-cluster` commands on the first node.
     pub async fn form(&self) -> Result<()> {
         let form = &self.system.description.form_cluster;
         let lines: Vec<CommandLine> = form.iter().map(|line| self.line(0, line)).collect();
         self.blocking(move |processes| Ok(run_all(processes.nodes[0].host.as_ref(), &lines)?)).await
     }
 
-    /// Starts the daemon on `node`. Whether it is ready is another question.
+    /// Starts the daemon on `node`, without waiting until it is ready.
     pub async fn start(&self, node: usize) -> Result<()> {
         self.blocking(move |processes| processes.start(node)).await
     }
 
-    /// Kills the daemon, and sees that it is gone. Not running is fine.
+    /// Kills the daemon, if it is running, and waits until it is gone.
     pub async fn kill(&self, node: usize) -> Result<()> {
         self.blocking(move |processes| processes.kill(node)).await
     }
 
-    /// Suspends the daemon, and checks that it is suspended.
+    /// Sends SIGSTOP to the daemon, and waits until it has stopped.
     pub async fn pause(&self, node: usize) -> Result<()> {
         self.blocking(move |processes| processes.pause(node)).await
     }
 
-    /// Continues the daemon. Not running is fine.
+    /// Sends SIGCONT to the daemon, if it is running.
     pub async fn resume(&self, node: usize) -> Result<()> {
         self.blocking(move |processes| processes.resume(node)).await
     }
 
-    /// Ends the daemon in an orderly way, or by force if it does not. Not running is fine.
+    /// Stops the daemon, if it is running: gracefully, or by force after a timeout.
     pub async fn tear_down(&self, node: usize) -> Result<()> {
         self.blocking(move |processes| processes.tear_down(node)).await
     }
 
-    /// Runs something that blocks where it may.
+    /// Runs `work` on a blocking thread.
     async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Processes) -> Result<T> + Send + 'static,

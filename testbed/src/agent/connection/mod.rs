@@ -1,8 +1,7 @@
-//! [`AgentConnection`]: the harness's end of the connection to an agent, made again when it is lost.
+//! [`AgentConnection`]: the harness's end of the connection to an agent, with automatic reconnection.
 //!
-//! A thread keeps the connection (`keeper`): it opens it, says hello, says again what has no answer yet, reads, and begins again
-//! when it ends. Another one sends heartbeats. A third one, which does neither, cuts a connection on which nothing comes
-//! ([`ConnectionWatch`]), from before it is open. Callers block until they have their answer.
+//! One thread reads responses and reconnects, resending unanswered requests. A second sends heartbeats. A third, the
+//! [`Watchdog`], closes the connection when it is idle for too long. Callers block until their response arrives.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,108 +11,110 @@ use std::time::{Duration, Instant};
 
 use labrys_nemesis::{FaultReport, ProcessIdentity, Request};
 
-use super::connection_watch::ConnectionWatch;
-use super::protocol::{AgentSetup, Answer, HostWork, MAXIMUM_LINE_BYTES, ToAgent, Work, line};
+use super::protocol::{AgentSetup, HostWork, MAXIMUM_LINE_BYTES, Response, ToAgent, Work, line};
+use super::watchdog::Watchdog;
 use crate::process::lock;
 
-mod keeper;
+mod reconnect;
 
 pub struct Channel {
-    /// To it. Whole lines are written, by one thread at a time.
+    /// Receives whole lines, from one thread at a time.
     pub writer: Box<dyn Write + Send>,
     pub reader: Box<dyn Read + Send>,
-    /// Once it has ended: what there is to say of the reason, in a sentence.
-    pub complaint: Box<dyn FnOnce() -> String + Send>,
+    /// Returns a sentence that explains why the channel closed. Call it only after it has.
+    pub close_reason: Box<dyn FnOnce() -> String + Send>,
 }
 
-/// A way to a machine. `ssh` is one.
+/// A way to reach a machine, such as `ssh`.
 pub trait Transport: Send + Sync {
-    /// Opens a channel to the agent of the node, which is started if there is none. Before anything that may block it tells the
-    /// connection watch how to cut it, at both ends at once, and meanwhile of every sign of life; what is read of the channel
-    /// later is heard by others. An error says in one sentence what is wrong, where, and how to fix it, and `is_final` if another try would not help.
-    fn open(&self, connection_watch: &ConnectionWatch) -> Result<Channel, NoChannel>;
+    /// Opens a channel to the node's agent, starting the agent if necessary.
+    ///
+    /// Before anything that may block, an implementation registers a callback with `watchdog` that closes both
+    /// directions. It reports activity until it returns; after that, the caller does. An error is one sentence that
+    /// says what failed, where, and how to fix it.
+    fn open(&self, watchdog: &Watchdog) -> Result<Channel, ConnectError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoChannel {
+pub struct ConnectError {
     pub reason: String,
-    /// Another try would not help.
+    /// Whether retrying is pointless.
     pub is_final: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pace {
-    heartbeat_every: Duration,
-    /// A connection over which nothing comes for so long is cut, and made again.
-    receives_within: Duration,
-    /// So long nothing may come while the first connection is made.
-    opens_within: Duration,
-    line_bytes: u64,
+pub(super) struct Timing {
+    heartbeat_interval: Duration,
+    /// Idle time after which the connection is closed and reopened.
+    idle_timeout: Duration,
+    /// Idle time allowed during the first connection attempt.
+    connect_timeout: Duration,
+    max_line_bytes: u64,
 }
 
-impl Default for Pace {
-    fn default() -> Pace {
-        Pace {
-            heartbeat_every: Duration::from_secs(2),
-            receives_within: Duration::from_secs(5),
-            opens_within: OPENS_WITHIN,
-            line_bytes: MAXIMUM_LINE_BYTES,
+impl Default for Timing {
+    fn default() -> Timing {
+        Timing {
+            heartbeat_interval: Duration::from_secs(2),
+            idle_timeout: Duration::from_secs(5),
+            connect_timeout: CONNECT_TIMEOUT,
+            max_line_bytes: MAXIMUM_LINE_BYTES,
         }
     }
 }
 
-/// So long nothing may come while a connection is made for the first time: some machines think long about who logs in.
-pub(crate) const OPENS_WITHIN: Duration = Duration::from_secs(30);
+/// Idle time allowed during the first connection attempt. Logins are slow on some machines.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long an answer may take; of the nemesis, whose patience ends before. As for a local nemesis.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(50);
+/// Response timeout, the same as for a local nemesis. The nemesis's own timeouts are shorter.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(50);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct NoAnswer(pub String);
+pub struct CallError(pub String);
 
-struct Waiting {
+struct PendingRequest {
     line: String,
-    /// The agent that it was sent to, and whether another one may be asked the same.
+    /// The incarnation of the agent that the request was sent to.
     sent_to: Option<ProcessIdentity>,
-    is_repeatable: bool,
-    answer: Option<Result<Answer, NoAnswer>>,
+    is_idempotent: bool,
+    answer: Option<Result<Response, CallError>>,
 }
 
 #[derive(Default)]
 struct State {
-    waiting: BTreeMap<u64, Waiting>,
+    pending: BTreeMap<u64, PendingRequest>,
     last_id: u64,
     incarnation: Option<ProcessIdentity>,
-    /// Of the connection that there is, or that is being made.
-    connection_watch: Option<Arc<ConnectionWatch>>,
-    /// The faults that an agent has ended before their time, because the one that had applied them was dead, with when that was learnt.
+    /// The watchdog of the current connection or connection attempt.
+    watchdog: Option<Arc<Watchdog>>,
+    /// Faults that a restarted agent undid early, with the time at which we learned of it.
     ended_early: BTreeMap<u64, (FaultReport, Instant)>,
-    /// Why there will be no connection any more.
-    over: Option<String>,
+    /// Why the connection was closed for good.
+    closed: Option<String>,
     lost: u64,
 }
 
 struct Shared {
     setup: AgentSetup,
     transport: Box<dyn Transport>,
-    pace: Pace,
+    timing: Timing,
     state: Mutex<State>,
     changed: Condvar,
-    /// Apart from the state: who writes may be blocked, and must be seen and cut meanwhile.
+    /// Has its own lock because a write may block, and the watchdog must be reachable in the meantime.
     writer: Mutex<Option<Box<dyn Write + Send>>>,
 }
 
-/// A connection to the agent of a node. Cheap to clone; when the last one is dropped, it is closed.
+/// A connection to a node's agent. Reference-counted: it closes when the last clone is dropped.
 #[derive(Clone)]
 pub struct AgentConnection {
     shared: Arc<Shared>,
-    _closing: Arc<Closing>,
+    _closing: Arc<CloseOnDrop>,
 }
 
-struct Closing(Arc<Shared>);
+struct CloseOnDrop(Arc<Shared>);
 
-impl Drop for Closing {
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.close("the connection was closed");
     }
@@ -126,102 +127,101 @@ impl fmt::Debug for AgentConnection {
 }
 
 impl AgentConnection {
-    /// Connects, and waits for the agent's welcome. What cannot be reached at the beginning is not tried again.
-    pub fn open(setup: AgentSetup, transport: Box<dyn Transport>) -> Result<AgentConnection, NoAnswer> {
-        AgentConnection::open_at(Pace::default(), setup, transport)
+    /// Connects and waits for the handshake. The first connection is not retried.
+    pub fn open(setup: AgentSetup, transport: Box<dyn Transport>) -> Result<AgentConnection, CallError> {
+        AgentConnection::open_with(Timing::default(), setup, transport)
     }
 
-    fn open_at(
-        pace: Pace,
+    fn open_with(
+        timing: Timing,
         setup: AgentSetup,
         transport: Box<dyn Transport>,
-    ) -> Result<AgentConnection, NoAnswer> {
+    ) -> Result<AgentConnection, CallError> {
         let shared = Arc::new(Shared {
             setup,
             transport,
-            pace,
+            timing,
             state: Mutex::default(),
             changed: Condvar::new(),
             writer: Mutex::default(),
         });
-        let reader = shared.connect(pace.opens_within).map_err(|no_channel| NoAnswer(no_channel.reason))?;
+        let reader = shared
+            .connect(timing.connect_timeout)
+            .map_err(|connect_error| CallError(connect_error.reason))?;
         let spawn = |name: &str, body: Box<dyn FnOnce() + Send>| {
             let name = format!("{name}-{}", shared.setup.node);
-            std::thread::Builder::new().name(name).spawn(body).map_err(|error| NoAnswer(error.to_string()))
+            std::thread::Builder::new().name(name).spawn(body).map_err(|error| CallError(error.to_string()))
         };
-        let (keeper, heart) = (Arc::clone(&shared), Arc::clone(&shared));
-        spawn("agent", Box::new(move || keeper.keep(reader)))?;
-        spawn("heart", Box::new(move || heart.beat()))?;
-        Ok(AgentConnection { _closing: Arc::new(Closing(Arc::clone(&shared))), shared })
+        let (reader_state, heartbeat_state) = (Arc::clone(&shared), Arc::clone(&shared));
+        spawn("agent", Box::new(move || reader_state.maintain(reader)))?;
+        spawn("heartbeat", Box::new(move || heartbeat_state.send_heartbeats()))?;
+        Ok(AgentConnection { _closing: Arc::new(CloseOnDrop(Arc::clone(&shared))), shared })
     }
 
     pub fn setup(&self) -> &AgentSetup {
         &self.shared.setup
     }
 
-    /// Whether an agent has undone a fault when it began, before it was asked to, as the one that had applied it was dead: what it knows of
-    /// the fault, and how long ago that was learnt.
+    /// If a restarted agent undid the fault early, returns its report and how long ago we learned of it.
     pub fn ended_early(&self, fault_id: u64) -> Option<(FaultReport, Duration)> {
         let state = lock(&self.shared.state);
         state.ended_early.get(&fault_id).map(|(report, learnt)| (report.clone(), learnt.elapsed()))
     }
 
-    /// Has a request carried out, across lost connections. Fails if the agent stays away or silent, or has been started again meanwhile and it is not known
-    /// what became of the request.
-    pub fn call(&self, work: Work) -> Result<Answer, NoAnswer> {
+    /// Executes a request, reconnecting as needed. Fails if the agent stays unreachable, or if it restarted and the
+    /// outcome of a non-idempotent request is unknown.
+    pub fn call(&self, work: Work) -> Result<Response, CallError> {
         let takes_ms = match &work {
             Work::Host(HostWork::Run { within_ms, .. }) => within_ms.unwrap_or(0),
             _ => 0,
         };
-        let answers_within = ANSWERS_WITHIN.saturating_add(Duration::from_millis(takes_ms));
+        let response_timeout = RESPONSE_TIMEOUT.saturating_add(Duration::from_millis(takes_ms));
         let shared = &self.shared;
         let mut state = lock(&shared.state);
-        if let Some(over) = &state.over {
-            return Err(NoAnswer(over.clone()));
+        if let Some(closed) = &state.closed {
+            return Err(CallError(closed.clone()));
         }
         state.last_id += 1;
         let id = state.last_id;
-        let is_repeatable = is_repeatable(&work);
-        let line = line(&ToAgent::Request { id, work }).map_err(|error| NoAnswer(error.to_string()))?;
+        let is_idempotent = is_idempotent(&work);
+        let line = line(&ToAgent::Request { id, work }).map_err(|error| CallError(error.to_string()))?;
         let sent_to = state.incarnation;
-        state.waiting.insert(id, Waiting { line: line.clone(), sent_to, is_repeatable, answer: None });
+        state.pending.insert(id, PendingRequest { line: line.clone(), sent_to, is_idempotent, answer: None });
         drop(state);
         shared.write(&line);
         let state = lock(&shared.state);
         let waits = |state: &mut State| {
-            state.over.is_none() && state.waiting.get(&id).is_some_and(|waiting| waiting.answer.is_none())
+            state.closed.is_none() && state.pending.get(&id).is_some_and(|pending| pending.answer.is_none())
         };
-        let waited = shared.changed.wait_timeout_while(state, answers_within, waits);
+        let waited = shared.changed.wait_timeout_while(state, response_timeout, waits);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        let waiting = state.waiting.remove(&id);
-        match waiting.and_then(|waiting| waiting.answer) {
+        let pending = state.pending.remove(&id);
+        match pending.and_then(|pending| pending.answer) {
             Some(answer) => answer,
-            None => Err(NoAnswer(state.over.clone().unwrap_or_else(|| {
+            None => Err(CallError(state.closed.clone().unwrap_or_else(|| {
                 let node = &shared.setup.node;
-                format!("{node}: the agent has not answered for {} s", answers_within.as_secs())
+                format!("{node}: the agent has not answered for {} s", response_timeout.as_secs())
             }))),
         }
     }
 
-    /// Closes it: the agent waits for another one until its silence is over.
+    /// Closes the connection. The agent waits for a new one until its heartbeat times out.
     pub fn close(&self) {
         self.shared.close("the connection was closed");
     }
 }
 
-/// Whether a new agent may be asked what was asked of its predecessor, of which nobody knows whether it was done.
-fn is_repeatable(work: &Work) -> bool {
+/// Returns whether a request with an unknown outcome may be resent to a restarted agent.
+fn is_idempotent(work: &Work) -> bool {
     match work {
         Work::Nemesis(Request::Apply { .. }) => false,
         Work::Nemesis(_) | Work::Finish { .. } => true,
-        Work::Host(work) => {
-            !work.begins_something() || matches!(work, HostWork::WriteFile { append: false, .. })
-        }
+        Work::Host(work) => !work.is_mutating() || matches!(work, HostWork::WriteFile { append: false, .. }),
     }
 }
 
 impl Shared {
-    /// What cannot be written now is said again when there is a connection.
+    /// Ignores write errors: unanswered requests are resent after reconnecting.
     fn write(&self, text: &str) {
         let mut writer = lock(&self.writer);
         if let Some(open) = &mut *writer
@@ -232,20 +232,20 @@ impl Shared {
     }
 
     fn cut(&self) {
-        let connection_watch = lock(&self.state).connection_watch.clone();
-        if let Some(connection_watch) = connection_watch {
-            connection_watch.cut();
+        let watchdog = lock(&self.state).watchdog.clone();
+        if let Some(watchdog) = watchdog {
+            watchdog.cut();
         }
     }
 
     fn close(&self, why: &str) {
         let mut state = lock(&self.state);
-        state.over.get_or_insert_with(|| why.to_owned());
-        let connection_watch = state.connection_watch.take();
+        state.closed.get_or_insert_with(|| why.to_owned());
+        let watchdog = state.watchdog.take();
         drop(state);
         self.changed.notify_all();
-        if let Some(connection_watch) = connection_watch {
-            connection_watch.cut();
+        if let Some(watchdog) = watchdog {
+            watchdog.cut();
         }
     }
 }

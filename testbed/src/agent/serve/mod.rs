@@ -1,11 +1,11 @@
-//! [`serve`]: the agent of a node, from its first connection to the silence after the last.
+//! [`serve`]: the agent's main loop.
 //!
-//! One thread accepts connections and watches for silence, one reads each connection, one writes it, one carries out each request: a
-//! heartbeat is never behind a slow request or a peer that takes nothing. Only the latest connection is answered.
+//! One thread accepts connections and checks the heartbeat timeout. Each connection has a reader and a writer thread,
+//! and each request has its own thread, so neither a slow request nor a stalled peer delays heartbeats. Only the latest
+//! connection gets responses.
 //!
-//! Once ending has begun nothing else begins: the engine is taken away from those who would apply faults, and what would start or change
-//! something on the machine goes through a [`Gate`], which is closed; what had begun before is waited for. So what is then found on the
-//! machine is all that there is.
+//! Shutdown admits no new work: it takes the nemesis engine, closes the [`Gate`] that guards all changes to the
+//! machine, and waits for in-flight actions. Cleanup therefore sees everything that was started.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -21,68 +21,68 @@ use labrys_nemesis::{
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use super::dedup::{DedupTable, RequestStatus};
 use super::gate::Gate;
-use super::link::{Link, TAKEN_WITHIN};
+use super::link::{Link, WRITE_TIMEOUT};
 use super::machine::{hosts, local_host, on_machine};
-use super::memory::{Memory, Taken};
 use super::protocol::{
-    AgentSetup, Answer, Ending, FromAgent, HostFailure, HostWork, MAXIMUM_LINE_BYTES, Noting, ToAgent, Work,
-    line, read_line,
+    ActivityReader, AgentSetup, CleanupReport, FromAgent, HostFailure, HostWork, MAXIMUM_LINE_BYTES,
+    Response, ToAgent, Work, line, read_line,
 };
-use super::{ENDED, IDENTITY, JOURNAL, SILENCE_MS, ending};
+use super::{EXIT_REASON, HEARTBEAT_TIMEOUT_MS, IDENTITY, JOURNAL, cleanup};
 use crate::LocalHost;
 use crate::process::{self, lock};
 
-const CHECK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Who connects and says nothing for so long wants nothing.
-const BEGINS_WITHIN: Duration = Duration::from_secs(10);
+/// Time allowed for a new connection's first message.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the last answers may take to go when the agent has ended.
-const ANSWERS_GO_WITHIN: Duration = Duration::from_secs(2);
+/// Time allowed for flushing the last responses at shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long what was begun before the agent's end may take: most commands are killed after ten seconds.
-const WORK_ENDS_WITHIN: Duration = Duration::from_secs(12);
+/// Time allowed for in-flight actions at shutdown. Most commands are killed after ten seconds.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// How long a request may take to notice that its command was killed.
-const KILLED_WORK_ENDS_WITHIN: Duration = Duration::from_secs(1);
+/// Time allowed for a request to notice that its command was killed.
+const DRAIN_AFTER_KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Is an agent until it is told to end or receives nothing for too long; then heals, and returns. Also if the socket fails, everything has been undone
-/// then, as far as possible.
+/// Runs an agent until it is asked to exit or the heartbeat times out. Always cleans up before it returns, even if the
+/// socket fails.
 pub fn serve(listener: &UnixListener, programs: Programs) -> Result<()> {
     let agent = Arc::new(Agent::new(programs));
-    let accepted = agent.accept_until_the_end(listener);
+    let accepted = agent.accept_loop(listener);
     agent.end("its socket failed", false);
-    agent.link.answers.wait_until_empty(ANSWERS_GO_WITHIN);
+    agent.link.answers.wait_until_empty(FLUSH_TIMEOUT);
     accepted
 }
 
-/// What is known once a harness has said hello.
-struct Premises {
+/// State that exists after the handshake.
+struct Session {
     setup: AgentSetup,
     host: LocalHost,
-    /// `None` once ending has begun.
+    /// `None` once shutdown has begun.
     engine: Mutex<Option<Engine>>,
-    /// What was left by an agent before this one, which was killed, and undone by this one.
+    /// Faults that a killed predecessor left behind, and that this agent undid.
     undone: Vec<FaultReport>,
 }
 
-enum Stage {
-    /// There was no hello.
-    Before,
-    Working(Arc<Premises>),
+enum Lifecycle {
+    /// Waiting for the first handshake.
+    Uninitialized,
+    Running(Arc<Session>),
     Ended,
 }
 
 struct Agent {
     incarnation: ProcessIdentity,
     programs: Programs,
-    stage: Mutex<Stage>,
+    lifecycle: Mutex<Lifecycle>,
     link: Link,
     received: Mutex<Instant>,
-    memory: Mutex<Memory>,
+    dedup: Mutex<DedupTable>,
     gate: Gate,
-    end: Mutex<Option<Ending>>,
+    end: Mutex<Option<CleanupReport>>,
 }
 
 impl Agent {
@@ -91,81 +91,84 @@ impl Agent {
         Agent {
             incarnation: ProcessIdentity { pid, start_ticks: process::start_ticks(pid).unwrap_or(0) },
             programs,
-            stage: Mutex::new(Stage::Before),
+            lifecycle: Mutex::new(Lifecycle::Uninitialized),
             link: Link::default(),
             received: Mutex::new(Instant::now()),
-            memory: Mutex::default(),
+            dedup: Mutex::default(),
             gate: Gate::default(),
             end: Mutex::default(),
         }
     }
 
-    fn accept_until_the_end(self: &Arc<Self>, listener: &UnixListener) -> Result<()> {
-        let check_every = Timespec::try_from(CHECK_EVERY)?;
+    fn accept_loop(self: &Arc<Self>, listener: &UnixListener) -> Result<()> {
+        let check_every = Timespec::try_from(POLL_INTERVAL)?;
         for number in 1.. {
             loop {
                 if lock(&self.end).is_some() {
                     return Ok(());
                 }
-                if self.silence_ends_at() < Instant::now() {
-                    let why = format!("it had received nothing for {:.1} s", self.silence().as_secs_f64());
+                if self.heartbeat_deadline() < Instant::now() {
+                    let why = format!(
+                        "it had received nothing for {:.1} s",
+                        self.heartbeat_timeout().as_secs_f64()
+                    );
                     self.end(&why, false);
                     return Ok(());
                 }
-                // Interrupted by a signal: looked at again.
+                // Retry on EINTR.
                 if poll(&mut [PollFd::new(listener, PollFlags::IN)], Some(&check_every)).unwrap_or(0) > 0 {
                     break;
                 }
             }
             let (stream, _) = listener.accept().context("listening")?;
             let agent = Arc::clone(self);
-            let reader = move || agent.converse(number, &stream);
+            let reader = move || agent.handle_connection(number, &stream);
             std::thread::Builder::new().name(format!("connection-{number}")).spawn(reader)?;
         }
         Ok(())
     }
 
-    fn silence(&self) -> Duration {
-        Duration::from_millis(match &*lock(&self.stage) {
-            Stage::Working(premises) => premises.setup.silence_ms,
-            Stage::Before | Stage::Ended => SILENCE_MS,
+    fn heartbeat_timeout(&self) -> Duration {
+        Duration::from_millis(match &*lock(&self.lifecycle) {
+            Lifecycle::Running(session) => session.setup.silence_ms,
+            Lifecycle::Uninitialized | Lifecycle::Ended => HEARTBEAT_TIMEOUT_MS,
         })
     }
 
-    fn silence_ends_at(&self) -> Instant {
-        // In this order: what was heard while the machine was being looked at counts.
-        let silence = self.silence();
-        *lock(&self.received) + silence
+    fn heartbeat_deadline(&self) -> Instant {
+        // Get the timeout first: it may block during setup, and activity in the meantime must count.
+        let heartbeat_timeout = self.heartbeat_timeout();
+        *lock(&self.received) + heartbeat_timeout
     }
 
-    fn note_received(&self) {
+    fn record_activity(&self) {
         *lock(&self.received) = Instant::now();
     }
 
-    fn converse(self: &Arc<Self>, number: u64, stream: &UnixStream) {
-        let _ = stream.set_write_timeout(Some(TAKEN_WITHIN));
-        let _ = stream.set_read_timeout(Some(BEGINS_WITHIN));
+    fn handle_connection(self: &Arc<Self>, number: u64, stream: &UnixStream) {
+        let _ = stream.set_write_timeout(Some(WRITE_TIMEOUT));
+        let _ = stream.set_read_timeout(Some(HANDSHAKE_TIMEOUT));
         let note = || {
             if self.link.is_latest(number) {
-                self.note_received();
+                self.record_activity();
             }
         };
-        let mut reader = BufReader::new(Noting { reader: stream, note });
+        let mut reader = BufReader::new(ActivityReader { reader: stream, note });
         match next(&mut reader) {
             Some(ToAgent::Hello(setup)) if self.welcome(number, stream, &setup) => {}
-            Some(ToAgent::End { force }) => return self.end_if_alone(stream, force),
+            Some(ToAgent::End { force }) => return self.handle_exit_request(stream, force),
             _ => return,
         }
-        // From now on it is the heartbeats that tell whether somebody is there.
+        // From here on, heartbeats detect a dead peer.
         let _ = stream.set_read_timeout(None);
-        while let Some(said) = next(&mut reader) {
+        while let Some(message) = next(&mut reader) {
             if !self.link.is_latest(number) {
-                // What has not been answered is said again over the latest one.
+                // The harness resends unanswered requests on the latest connection.
                 return;
             }
-            match said {
+            match message {
                 ToAgent::Heartbeat { received } => {
-                    lock(&self.memory).forget(received);
+                    lock(&self.dedup).forget(received);
                     self.link.send(&FromAgent::Heartbeat);
                 }
                 ToAgent::Request { id, work } => self.take(id, work),
@@ -173,78 +176,78 @@ impl Agent {
             }
         }
         if self.link.lost(number) {
-            tracing::info!(number, "the connection is gone");
+            tracing::info!(number, "connection lost");
         }
     }
 
-    /// Whether this connection is the one to work with from now on.
+    /// Handles a handshake. Returns whether this connection became the active one.
     fn welcome(&self, number: u64, stream: &UnixStream, setup: &AgentSetup) -> bool {
-        let premises = match self.premises(setup.clone()) {
-            Ok(premises) => premises,
+        let session = match self.session(setup.clone()) {
+            Ok(session) => session,
             Err(reason) => {
-                let _ = say(stream, &FromAgent::Refused { reason });
-                if matches!(*lock(&self.stage), Stage::Before) {
-                    // Of no use to anybody.
-                    self.end("it has refused the first hello", false);
+                let _ = write_message(stream, &FromAgent::Refused { reason });
+                if matches!(*lock(&self.lifecycle), Lifecycle::Uninitialized) {
+                    // This agent will never have a run.
+                    self.end("it rejected the first handshake", false);
                 }
                 return false;
             }
         };
-        let welcome = FromAgent::Welcome { incarnation: self.incarnation, undone: premises.undone.clone() };
+        let welcome = FromAgent::Welcome { incarnation: self.incarnation, undone: session.undone.clone() };
         let is_taken = self.link.take_over(number, stream, &welcome);
         match is_taken {
             Ok(true) => {
-                tracing::info!(number, "a connection");
-                self.note_received();
+                tracing::info!(number, "connection accepted");
+                self.record_activity();
                 true
             }
             Ok(false) => false,
             Err(error) => {
-                tracing::warn!(number, %error, "a connection could not be taken");
+                tracing::warn!(number, %error, "cannot accept the connection");
                 false
             }
         }
     }
 
-    /// Ends for somebody who is not its harness; not while that is there. A harness whose connection was just lost makes it again
-    /// before it is given up for dead: that is waited for.
-    fn end_if_alone(&self, stream: &UnixStream, force: bool) {
-        let _pass = self.link.answers.enter();
-        let may_come_back = !force && matches!(*lock(&self.stage), Stage::Working(_));
-        let reply = match may_come_back && self.link.is_there_until(self.silence_ends_at()) {
+    /// Handles an exit request from `labrys heal`. Unless `force` is set, refuses while the harness is connected, and
+    /// gives a harness that just disconnected the heartbeat timeout to reconnect.
+    fn handle_exit_request(&self, stream: &UnixStream, force: bool) {
+        let _guard = self.link.answers.enter();
+        let may_come_back = !force && matches!(*lock(&self.lifecycle), Lifecycle::Running(_));
+        let reply = match may_come_back && self.link.wait_for_connection(self.heartbeat_deadline()) {
             true => FromAgent::Refused { reason: "its run has not ended".to_owned() },
-            false => FromAgent::Ended(self.end("it was asked to end", false)),
+            false => FromAgent::Ended(self.end("it was asked to exit", false)),
         };
-        let _ = say(stream, &reply);
+        let _ = write_message(stream, &reply);
     }
 
-    /// What this agent is for; the same for every connection.
-    fn premises(&self, setup: AgentSetup) -> Result<Arc<Premises>, String> {
-        let mut stage = lock(&self.stage);
-        match &*stage {
-            Stage::Working(known) if known.setup == setup => return Ok(Arc::clone(known)),
-            Stage::Working(known) => {
+    /// Returns the session, creating it at the first handshake. Later handshakes must match the first.
+    fn session(&self, setup: AgentSetup) -> Result<Arc<Session>, String> {
+        let mut lifecycle = lock(&self.lifecycle);
+        match &*lifecycle {
+            Lifecycle::Running(known) if known.setup == setup => return Ok(Arc::clone(known)),
+            Lifecycle::Running(known) => {
                 return Err(format!(
                     "it is the agent of {} in run {}",
                     known.setup.node, known.setup.run_tag
                 ));
             }
-            Stage::Ended => {
-                return Err("it has undone all faults and ended the node, and is going".to_owned());
+            Lifecycle::Ended => {
+                return Err("it has undone all faults, stopped the node and is exiting".to_owned());
             }
-            Stage::Before => {}
+            Lifecycle::Uninitialized => {}
         }
-        if let Ok(why) = std::fs::read_to_string(setup.directory.join(ENDED)) {
-            return Err(format!("it has undone all faults and ended the node before, because {why}"));
+        if let Ok(why) = std::fs::read_to_string(setup.directory.join(EXIT_REASON)) {
+            return Err(format!("it has already undone all faults and stopped the node, because {why}"));
         }
-        let furnished = Arc::new(self.furnish(setup).map_err(|error| format!("{error:#}"))?);
-        *stage = Stage::Working(Arc::clone(&furnished));
-        // It may have had much to undo, all the while listening to nobody.
-        self.note_received();
-        Ok(furnished)
+        let created = Arc::new(self.create_session(setup).map_err(|error| format!("{error:#}"))?);
+        *lifecycle = Lifecycle::Running(Arc::clone(&created));
+        // Setup may have taken long, during which no heartbeats were read.
+        self.record_activity();
+        Ok(created)
     }
 
-    fn furnish(&self, setup: AgentSetup) -> Result<Premises> {
+    fn create_session(&self, setup: AgentSetup) -> Result<Session> {
         let host = local_host(&setup)?;
         let testbed = serde_json::to_value(&setup).unwrap_or_default();
         let journal = Journal::open(&setup.directory.join(JOURNAL), &setup.run_tag, &testbed)?;
@@ -260,144 +263,145 @@ impl Agent {
             Engine::new(setup.run_tag.clone(), hosts(&setup, &host), Patience::default(), journal)
                 .with_programs(programs)
                 .acting_only_on(setup.node.clone());
-        if !host.has_process_of_others()
+        if !host.has_external_process()
             && let Some(orphan) = host.daemon()?
             && host.process_state(orphan)? != ProcessState::Gone
         {
             host.adopt(orphan);
         }
-        // What an agent before this one left when it was killed.
+        // Undo the faults that a killed predecessor left behind.
         let undone = engine.undo_all().unwrap_or_else(|failure| {
-            tracing::warn!(%failure, "what the last agent left could not be undone");
+            tracing::warn!(%failure, "cannot undo the previous agent's faults");
             let is_undone = |report: &FaultReport| !failure.left_behind.contains(&report.fault_id);
             failure.faults.iter().filter(|report| is_undone(report)).cloned().collect()
         });
-        Ok(Premises { setup, host, engine: Mutex::new(Some(engine)), undone })
+        Ok(Session { setup, host, engine: Mutex::new(Some(engine)), undone })
     }
 
-    /// Takes a request, unless it has been taken before: then its answer, if there is one, is said once more.
+    /// Starts a new request on its own thread. For a duplicate, resends the cached response if there is one.
     fn take(self: &Arc<Self>, id: u64, work: Work) {
-        let taken = lock(&self.memory).take(id);
+        let taken = lock(&self.dedup).take(id);
         match taken {
-            Taken::New => {
+            RequestStatus::New => {
                 let agent = Arc::clone(self);
                 let worker = move || {
-                    let _pass = agent.link.answers.enter();
-                    let answer = agent.carry_out(work);
-                    lock(&agent.memory).answered(id, answer.clone());
+                    let _guard = agent.link.answers.enter();
+                    let answer = agent.execute(work);
+                    lock(&agent.dedup).answered(id, answer.clone());
                     agent.answer(id, answer);
                 };
                 if let Err(error) = std::thread::Builder::new().name(format!("request-{id}")).spawn(worker) {
-                    lock(&self.memory).not_begun(id);
+                    lock(&self.dedup).abandon(id);
                     self.answer(id, refusal("(a thread)", error.to_string()));
                 }
             }
-            Taken::UnderWay => {}
-            Taken::Answered(answer) => self.answer(id, *answer),
-            Taken::Forgotten => {
-                let why = format!("request {id} was carried out before, and is not carried out again");
+            RequestStatus::InProgress => {}
+            RequestStatus::Answered(answer) => self.answer(id, *answer),
+            RequestStatus::Forgotten => {
+                let why = format!("request {id} was already executed");
                 self.answer(id, refusal("(a request)", why));
             }
         }
     }
 
-    fn answer(&self, id: u64, answer: Answer) {
+    fn answer(&self, id: u64, answer: Response) {
         self.link.send(&FromAgent::Response { id, answer });
     }
 
-    fn carry_out(&self, work: Work) -> Answer {
-        let premises = match &*lock(&self.stage) {
-            Stage::Before => return refusal("(anything)", "there was no hello".to_owned()),
-            Stage::Working(premises) => Some(Arc::clone(premises)),
-            Stage::Ended => None,
+    fn execute(&self, work: Work) -> Response {
+        let session = match &*lock(&self.lifecycle) {
+            Lifecycle::Uninitialized => return refusal("(anything)", "no handshake was received".to_owned()),
+            Lifecycle::Running(session) => Some(Arc::clone(session)),
+            Lifecycle::Ended => None,
         };
-        let done = catch_unwind(AssertUnwindSafe(|| match (work, premises) {
-            (Work::Finish { remove }, _) => Answer::Finished(self.end("the run was over", remove)),
-            (_, None) => refusal("(anything)", ITS_END.to_owned()),
-            (Work::Nemesis(request), Some(premises)) => Answer::Nemesis(faults(&premises, request)),
-            (Work::Host(work), Some(premises)) => self.on_machine(&premises, work),
+        let done = catch_unwind(AssertUnwindSafe(|| match (work, session) {
+            (Work::Finish { remove }, _) => Response::Finished(self.end("the run was over", remove)),
+            (_, None) => refusal("(anything)", SHUTTING_DOWN.to_owned()),
+            (Work::Nemesis(request), Some(session)) => Response::Nemesis(faults(&session, request)),
+            (Work::Host(work), Some(session)) => self.on_machine(&session, work),
         }));
         done.unwrap_or_else(|_| refusal("(a request)", "the agent panicked; see its log".to_owned()))
     }
 
-    fn on_machine(&self, premises: &Premises, work: HostWork) -> Answer {
-        // What only looks is not waited for, and may look at the end as well.
-        let pass = work.begins_something().then(|| self.gate.enter());
-        if matches!(pass, Some(None)) {
-            return refusal("(a request)", ITS_END.to_owned());
+    fn on_machine(&self, session: &Session, work: HostWork) -> Response {
+        // Read-only operations bypass the gate: shutdown neither waits for them nor rejects them.
+        let guard = work.is_mutating().then(|| self.gate.enter());
+        if matches!(guard, Some(None)) {
+            return refusal("(a request)", SHUTTING_DOWN.to_owned());
         }
-        Answer::Host(on_machine(&premises.host, work).map_err(HostFailure::from))
+        Response::Host(on_machine(&session.host, work).map_err(HostFailure::from))
     }
 
-    /// Makes the machine clean, once; what came of it.
-    fn end(&self, why: &str, remove: bool) -> Ending {
+    /// Shuts down and cleans up the machine. Later calls return the first call's report.
+    fn end(&self, why: &str, remove: bool) -> CleanupReport {
         let mut end = lock(&self.end);
-        if let Some(ending) = &*end {
-            return ending.clone();
+        if let Some(report) = &*end {
+            return report.clone();
         }
-        tracing::info!(why, "ending");
-        let stage = std::mem::replace(&mut *lock(&self.stage), Stage::Ended);
-        let ending = match stage {
-            Stage::Working(premises) => self.leave(&premises, why, remove),
-            Stage::Before | Stage::Ended => Ending::default(),
+        tracing::info!(why, "shutting down");
+        let lifecycle = std::mem::replace(&mut *lock(&self.lifecycle), Lifecycle::Ended);
+        let report = match lifecycle {
+            Lifecycle::Running(session) => self.clean_up(&session, why, remove),
+            Lifecycle::Uninitialized | Lifecycle::Ended => CleanupReport::default(),
         };
-        tracing::info!(?ending, "ended");
-        *end = Some(ending.clone());
-        ending
+        tracing::info!(?report, "shut down");
+        *end = Some(report.clone());
+        report
     }
 
-    fn leave(&self, premises: &Premises, why: &str, remove: bool) -> Ending {
-        // On a full disk a later agent will find a journal without faults, and no daemon.
-        let _ = std::fs::write(premises.setup.directory.join(ENDED), why);
-        // What has begun is waited for, and nothing begins any more.
-        let still_inside = self.gate.close(WORK_ENDS_WITHIN);
-        let engine = lock(&premises.engine).take();
-        // The engine goes with this, and its journal is free for `heal`.
-        let mut ending = engine.map_or_else(Ending::default, |mut engine| {
-            ending::clear(&mut engine, &premises.host, &premises.setup.run_tag)
+    fn clean_up(&self, session: &Session, why: &str, remove: bool) -> CleanupReport {
+        // If this fails on a full disk, a later agent finds no outstanding faults and no daemon.
+        let _ = std::fs::write(session.setup.directory.join(EXIT_REASON), why);
+        let unfinished = self.gate.close(DRAIN_TIMEOUT);
+        let engine = lock(&session.engine).take();
+        // Dropping the engine unlocks its journal for `heal`.
+        let mut report = engine.map_or_else(CleanupReport::default, |mut engine| {
+            cleanup::clear(&mut engine, &session.host, &session.setup.run_tag)
         });
-        // A command that may take longer was ended with all that the agent has started.
-        let still_inside = if still_inside > 0 { self.gate.close(KILLED_WORK_ENDS_WITHIN) } else { 0 };
-        if still_inside > 0 {
-            ending.left.push(format!("{still_inside} requests that do not come to an end"));
+        // Cleanup has killed any long-running command, so its request should finish now.
+        let unfinished = if unfinished > 0 { self.gate.close(DRAIN_AFTER_KILL_TIMEOUT) } else { 0 };
+        if unfinished > 0 {
+            report.left.push(format!("{unfinished} requests that did not finish"));
         }
-        if remove && ending.left.is_empty() {
-            remove_directory(&premises.setup.directory);
+        if remove && report.left.is_empty() {
+            remove_directory(&session.setup.directory);
         }
-        ending
+        report
     }
 }
 
-const ITS_END: &str = "the agent has ended the node and undone all faults, and begins nothing any more";
+const SHUTTING_DOWN: &str =
+    "the agent has stopped the node and undone all faults, and accepts no more requests";
 
 fn remove_directory(directory: &Path) {
     if let Err(error) = std::fs::remove_dir_all(directory) {
         tracing::warn!(%error, "{} could not be removed", directory.display());
     }
-    // That of the run, if this was its last node here.
+    // Remove the run's directory too if this was its last node.
     let _ = directory.parent().map(std::fs::remove_dir);
 }
 
-/// `None` at the end of the connection, and when what was said makes no sense.
+/// Reads the next message. Returns `None` at end of input or on a malformed line.
 fn next(reader: &mut impl BufRead) -> Option<ToAgent> {
-    let text = read_line(reader, MAXIMUM_LINE_BYTES).inspect_err(|error| tracing::warn!(%error, "a line"));
-    serde_json::from_str(&text.ok()??)
-        .inspect_err(|error| tracing::warn!(%error, "a line makes no sense"))
-        .ok()
+    let text = read_line(reader, MAXIMUM_LINE_BYTES)
+        .inspect_err(|error| tracing::warn!(%error, "cannot read a message"));
+    serde_json::from_str(&text.ok()??).inspect_err(|error| tracing::warn!(%error, "malformed message")).ok()
 }
 
-fn say(mut stream: &UnixStream, what: &FromAgent) -> std::io::Result<()> {
+fn write_message(mut stream: &UnixStream, what: &FromAgent) -> std::io::Result<()> {
     stream.write_all(line(what)?.as_bytes())
 }
 
-fn refusal(command: &str, detail: String) -> Answer {
-    Answer::Host(Err(HostFailure::Command { command: command.to_owned(), detail }))
+fn refusal(command: &str, detail: String) -> Response {
+    Response::Host(Err(HostFailure::Command { command: command.to_owned(), detail }))
 }
 
-fn faults(premises: &Premises, request: Request) -> Outcome {
-    let outcome = match &mut *lock(&premises.engine) {
+fn faults(session: &Session, request: Request) -> Outcome {
+    let outcome = match &mut *lock(&session.engine) {
         Some(engine) => engine.answer(request),
-        None => Err(Failure { message: ITS_END.to_owned(), faults: Vec::new(), left_behind: Vec::new() }),
+        None => {
+            Err(Failure { message: SHUTTING_DOWN.to_owned(), faults: Vec::new(), left_behind: Vec::new() })
+        }
     };
     outcome.inspect_err(|failure| tracing::warn!(%failure, "a request failed"))
 }

@@ -1,10 +1,10 @@
-//! An agent that dies while a fault is applied, and the next one, which undoes it.
+//! An agent dies while a fault is applied, and its successor undoes the fault.
 
 use std::io::{BufRead, BufReader};
 
 use labrys_nemesis::{Effect, Evidence, Fault, Observation};
 
-use super::slowness::{fake_agent, say};
+use super::slowness::{fake_agent, write_message};
 use super::*;
 use crate::agent::protocol::FromAgent;
 
@@ -19,7 +19,7 @@ fn report(effects: impl IntoIterator<Item = Effect>) -> FaultReport {
 }
 
 #[test]
-fn a_fault_that_ended_with_its_agent_says_so_and_keeps_its_evidence() {
+fn a_fault_undone_by_a_restarted_agent_keeps_its_evidence() {
     let cut = || Effect::LinkAffected { from: "n2".to_owned() };
     let dropped = || Effect::PacketsDropped { from: "n2".to_owned(), packets: 7, bytes: 700 };
     let born = AtomicU64::new(0);
@@ -27,23 +27,23 @@ fn a_fault_that_ended_with_its_agent_says_so_and_keeps_its_evidence() {
         let pid = born.fetch_add(1, Ordering::SeqCst);
         let undone = if pid == 0 { Vec::new() } else { vec![report([cut(), dropped()])] };
         let incarnation = ProcessIdentity { pid: i32::try_from(pid).expect("few"), start_ticks: 1 };
-        say(&stream, &FromAgent::Welcome { incarnation, undone });
+        write_message(&stream, &FromAgent::Welcome { incarnation, undone });
         for line in BufReader::new(&stream).lines().map_while(Result::ok) {
-            let said: ToAgent = serde_json::from_str(&line).expect("it makes sense");
-            let ToAgent::Request { id, work: Work::Nemesis(request) } = said else { continue };
+            let message: ToAgent = serde_json::from_str(&line).expect("valid message");
+            let ToAgent::Request { id, work: Work::Nemesis(request) } = message else { continue };
             let (known, dies) = match request {
                 Request::Apply { .. } => (report([cut()]), true),
-                // Of what it has undone before an agent knows no more than that.
+                // The agent has no further evidence for a fault that it undid at startup.
                 Request::Undo { .. } => (report([]), false),
                 other => panic!("{other:?}"),
             };
-            say(&stream, &FromAgent::Response { id, answer: Answer::Nemesis(Ok(vec![known])) });
+            write_message(&stream, &FromAgent::Response { id, answer: Response::Nemesis(Ok(vec![known])) });
             if dies {
                 return;
             }
         }
     });
-    let connection = agent.connect(Pace::default()).expect("welcome");
+    let connection = agent.connect(Timing::default()).expect("welcome");
     let journal = agent.setup.directory.join("journal.jsonl");
     let mut agents =
         Agents::new([connection.clone()], &agent.setup.run_tag, &journal, &serde_json::Value::Null)
@@ -56,6 +56,9 @@ fn a_fault_that_ended_with_its_agent_says_so_and_keeps_its_evidence() {
     let [first, second, Effect::EndedEarly { by, .. }] = &effects[..] else { panic!("{effects:?}") };
     assert_eq!((*first, *second, report.evidence.took_effect), (&cut(), &dropped(), true));
     assert!(by.contains("had exited"), "{by}");
-    let words = report.evidence.to_string();
-    assert!(words.starts_with("7 packets dropped, ended ") && words.contains("early on n1"), "{words}");
+    let description = report.evidence.to_string();
+    assert!(
+        description.starts_with("7 packets dropped, ended ") && description.contains("early on n1"),
+        "{description}"
+    );
 }

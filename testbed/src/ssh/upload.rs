@@ -1,36 +1,36 @@
-//! [`Sent`]: what other machines get of the system under test: its program, and the files of its description's directory.
+//! [`Upload`]: the files of the system under test that remote machines need.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use walkdir::{DirEntry, WalkDir};
 
-/// Larger directories are not sent: somebody has put a description beside other things.
-const MOST_MIB: u64 = 64;
+/// Size limit of the description's directory. A larger one probably contains unrelated files.
+const MAX_MIB: u64 = 64;
 
-/// What nodes on other machines need of this one.
+/// The files to upload to remote machines.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sent<'a> {
-    /// The program of the nodes, unless it is installed there.
+pub struct Upload<'a> {
+    /// The node program, unless it is installed there.
     pub program: Option<&'a Path>,
     /// A directory whose files the nodes use.
     pub directory: Option<&'a Path>,
 }
 
-pub(super) struct SentFile {
+pub(super) struct UploadFile {
     /// Relative to the directory.
     pub path: PathBuf,
     pub content: Vec<u8>,
     pub is_executable: bool,
 }
 
-/// The files below a directory, but for those whose names, or whose directories' names, begin with a dot. Links to directories may lead in a
-/// circle, and are not followed.
-pub(super) fn files_below(directory: &Path) -> Result<Vec<SentFile>> {
+/// Reads all files below `directory`, skipping hidden files and directories. Symlinks to directories are not followed,
+/// because they may form a cycle.
+pub(super) fn files_below(directory: &Path) -> Result<Vec<UploadFile>> {
     let is_hidden = |entry: &DirEntry| entry.file_name().to_string_lossy().starts_with('.');
     let is_sent = |entry: &DirEntry| entry.depth() == 0 || !is_hidden(entry);
     let mut files = Vec::new();
-    let mut left_bytes = MOST_MIB << 20;
+    let mut left_bytes = MAX_MIB << 20;
     for entry in WalkDir::new(directory).into_iter().filter_entry(is_sent) {
         let path = entry?.into_path();
         if path.is_file() {
@@ -40,13 +40,13 @@ pub(super) fn files_below(directory: &Path) -> Result<Vec<SentFile>> {
     Ok(files)
 }
 
-fn read(directory: &Path, path: &Path, left_bytes: &mut u64) -> Result<SentFile> {
+fn read(directory: &Path, path: &Path, left_bytes: &mut u64) -> Result<UploadFile> {
     use std::os::unix::fs::PermissionsExt;
     let place = || path.display().to_string();
     let metadata = std::fs::metadata(path).with_context(place)?;
     *left_bytes = left_bytes.checked_sub(metadata.len()).with_context(|| {
         format!(
-            "{} has more than {MOST_MIB} MiB. Nodes on other machines get the whole directory of their description. Put \
+            "{} has more than {MAX_MIB} MiB. The whole directory of a system description is uploaded to remote machines. Put \
              system.toml into a directory with only the files that it uses",
             directory.display()
         )
@@ -54,7 +54,7 @@ fn read(directory: &Path, path: &Path, left_bytes: &mut u64) -> Result<SentFile>
     let is_executable = metadata.permissions().mode() & 0o111 != 0;
     let content = std::fs::read(path).with_context(place)?;
     let relative = path.strip_prefix(directory).unwrap_or(path).to_owned();
-    Ok(SentFile { path: relative, content, is_executable })
+    Ok(UploadFile { path: relative, content, is_executable })
 }
 
 #[cfg(test)]
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_sent_with_their_directories_and_hidden_ones_are_not() {
+    fn hidden_files_are_not_uploaded() {
         let directory = tempfile::tempdir().expect("a directory");
         let write = |name: &str, mode: u32| {
             let path = directory.path().join(name);
@@ -86,10 +86,10 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_with_more_than_a_description_needs_is_refused() {
+    fn an_oversized_directory_is_rejected() {
         let directory = tempfile::tempdir().expect("a directory");
         let large = std::fs::File::create(directory.path().join("large")).expect("a file");
-        large.set_len((MOST_MIB << 20) + 1).expect("a hole");
+        large.set_len((MAX_MIB << 20) + 1).expect("a hole");
         let problem = files_below(directory.path()).err().map(|error| error.to_string()).unwrap_or_default();
         assert!(problem.contains("has more than 64 MiB"), "{problem}");
     }

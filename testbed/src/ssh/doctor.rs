@@ -1,26 +1,26 @@
-//! [`examine_machines`]: whether machines can run nodes, for `labrys doctor --hosts`.
+//! `labrys doctor --hosts`: checks whether remote machines can run nodes.
 //!
-//! The doctor opens one connection to each machine. The machine's shell runs a script that tests every requirement and prints a line for each
-//! result. No program is copied there, and only the empty directory of Labrys remains.
+//! Opens one connection to each machine and runs a shell script that prints one line per requirement. Nothing is
+//! uploaded, and only Labrys's empty directory is left behind.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::at_once;
 use super::command::{SSH, arguments, explain};
+use super::in_parallel;
 use super::inventory::{Inventory, Login};
-use crate::agent::KEEPERS;
+use crate::agent::TIME_SERVICES;
 use crate::probe::{
     Diagnosis, Probe, ProbeResult, UNUSED_ADDRESS, degraded, enough, missing, not_tested, probe,
 };
 
-/// With a larger difference, logs of several machines are hard to compare. No check depends on these clocks.
-const CLOCKS_AGREE_WITHIN: Duration = Duration::from_millis(500);
+/// A larger skew makes logs from several machines hard to compare. No checker depends on these clocks.
+const MAX_CLOCK_SKEW: Duration = Duration::from_millis(500);
 
-/// A requirement of a machine: its name, what needs it, whether every run needs it, and the function that reads its result.
-type Row = (&'static str, &'static str, bool, fn(&MachineAnswer<'_>) -> ProbeResult);
+/// Name, purpose, whether every run needs it, and the parser of its result.
+type Requirement = (&'static str, &'static str, bool, fn(&ScriptOutput<'_>) -> ProbeResult);
 
-const ROWS: &[Row] = &[
+const REQUIREMENTS: &[Requirement] = &[
     ("platform", "running labrys on the machine", true, platform),
     ("programs", "checksums of copied programs", true, programs),
     ("root", "partitions and network faults", false, root),
@@ -33,7 +33,7 @@ const ROWS: &[Row] = &[
     ("fuse", "power cuts and disk faults", false, fuse),
 ];
 
-/// The modules of the packet filter that faults need: name, what needs it, table, and a rule that uses it.
+/// The netfilter modules that faults need: name, purpose, table, and a rule that uses the module.
 const MODULES: &[(&str, &str, &str, &str)] = &[
     (
         "xt_length",
@@ -53,18 +53,18 @@ const MODULES: &[(&str, &str, &str, &str)] = &[
 ];
 
 /// The output of the script on a machine, and when it ran.
-struct MachineAnswer<'a> {
+struct ScriptOutput<'a> {
     login: &'a Login,
     text: &'a str,
     asked_at: SystemTime,
     answered_at: SystemTime,
     /// `real-clock` in hosts.toml.
-    is_real_clock_asked_for: bool,
+    uses_real_clock: bool,
 }
 
-impl MachineAnswer<'_> {
-    /// The rest of the line that begins with a word.
-    fn about(&self, word: &str) -> Option<&str> {
+impl ScriptOutput<'_> {
+    /// Returns the rest of the line that starts with `word`.
+    fn field(&self, word: &str) -> Option<&str> {
         self.text.lines().find_map(|line| line.strip_prefix(word)?.strip_prefix(' ')).map(str::trim)
     }
 }
@@ -73,7 +73,7 @@ impl MachineAnswer<'_> {
 pub fn examine_machines(inventory: &Inventory, port: u16) -> Diagnosis {
     let script = script(inventory, port);
     let logins: Vec<Login> = inventory.machines.iter().map(|machine| inventory.login(machine)).collect();
-    let examined = at_once(&logins, |login| Ok(examine(login, &script, inventory.real_clock)));
+    let examined = in_parallel(&logins, |login| Ok(examine(login, &script, inventory.real_clock)));
     Diagnosis { probes: examined.into_iter().flatten().flatten().collect() }
 }
 
@@ -82,7 +82,7 @@ fn script(inventory: &Inventory, port: u16) -> String {
     // The format of /proc/net/tcp: address:PORT in hexadecimal digits, and 0A for listening.
     let listening = format!(":{port:04X} [0-9A-F:]* 0A ");
     let modules = modules_script();
-    let keepers = KEEPERS.join(" ");
+    let keepers = TIME_SERVICES.join(" ");
     format!(
         "PATH=$PATH:/usr/sbin:/sbin; s=SUDO; echo \"machine $(uname -s) $(uname -m)\"; \
          echo \"user $(id -un)\"; echo \"root $($s id -u 2>&1 | tail -n 1)\"; echo \"now $(date +%s%N)\"; \
@@ -98,7 +98,7 @@ fn script(inventory: &Inventory, port: u16) -> String {
     )
 }
 
-/// Adds a rule of each module to a chain that is not in use.
+/// Returns a script that tests each module by adding a rule to an unused chain.
 fn modules_script() -> String {
     let mut script = "c=LABRYS-doctor; m=; try() { n=$1; i=\"$s iptables -w -t $2\"; shift 2; $i -N $c; $i -A $c \"$@\" || m=\"$m $n\"; \
          $i -F $c; $i -X $c; } > /dev/null 2>&1; "
@@ -109,7 +109,7 @@ fn modules_script() -> String {
     script + "echo \"modules${m:- all}\"; "
 }
 
-fn examine(login: &Login, script: &str, is_real_clock_asked_for: bool) -> Vec<Probe> {
+fn examine(login: &Login, script: &str, uses_real_clock: bool) -> Vec<Probe> {
     let script = script.replace("s=SUDO", if login.sudo { "s='sudo -n --'" } else { "s=" });
     let asked_at = SystemTime::now();
     let mut command = Command::new(SSH);
@@ -130,27 +130,27 @@ fn examine(login: &Login, script: &str, is_real_clock_asked_for: bool) -> Vec<Pr
             (text, result)
         }
     };
-    let answer = MachineAnswer { login, text: &text, asked_at, answered_at, is_real_clock_asked_for };
+    let answer = ScriptOutput { login, text: &text, asked_at, answered_at, uses_real_clock };
     probes(connection, &answer)
 }
 
-fn probes(connection: ProbeResult, answer: &MachineAnswer<'_>) -> Vec<Probe> {
+fn probes(connection: ProbeResult, answer: &ScriptOutput<'_>) -> Vec<Probe> {
     let named = |name: &str| format!("{}: {name}", answer.login.name);
     let is_connected = connection.is_ok();
     let mut probes = vec![probe(&named("ssh"), "everything", true, connection)];
-    for (name, purpose, needed, read) in ROWS {
+    for (name, purpose, required, read) in REQUIREMENTS {
         let result = if is_connected {
             read(answer)
         } else {
             Err(not_tested("needs the connection, which failed (see above)"))
         };
-        probes.push(probe(&named(name), purpose, *needed, result));
+        probes.push(probe(&named(name), purpose, *required, result));
     }
     probes
 }
 
-fn platform(answer: &MachineAnswer<'_>) -> ProbeResult {
-    let machine = answer.about("machine").unwrap_or("unknown");
+fn platform(answer: &ScriptOutput<'_>) -> ProbeResult {
+    let machine = answer.field("machine").unwrap_or("unknown");
     let ours = format!("Linux {}", std::env::consts::ARCH);
     if machine == ours {
         return Ok(machine.to_owned());
@@ -159,24 +159,24 @@ fn platform(answer: &MachineAnswer<'_>) -> ProbeResult {
     Err(missing(format!("{machine}, but this labrys was built for {ours}"), fix))
 }
 
-fn programs(answer: &MachineAnswer<'_>) -> ProbeResult {
-    match answer.about("lacks") {
+fn programs(answer: &ScriptOutput<'_>) -> ProbeResult {
+    match answer.field("lacks") {
         None => Ok("sha256sum, head, cut and mv".to_owned()),
         Some(program) => Err(missing(format!("`{program}` is missing"), "install coreutils on the machine")),
     }
 }
 
-fn root(answer: &MachineAnswer<'_>) -> ProbeResult {
-    let user = answer.about("user").unwrap_or("unknown");
-    match (answer.about("root"), answer.login.sudo) {
+fn root(answer: &ScriptOutput<'_>) -> ProbeResult {
+    let user = answer.field("user").unwrap_or("unknown");
+    match (answer.field("root"), answer.login.sudo) {
         (Some("0"), true) => Ok(format!("{user} can use sudo without a password")),
         (Some("0"), false) => Ok(format!("logged in as {user}")),
         (_, false) => Err(missing(
             format!("logged in as {user}"),
             "set `sudo = true` or `user = \"root\"` in hosts.toml",
         )),
-        (said, true) => Err(missing(
-            format!("sudo -n: {}", said.unwrap_or("no answer")),
+        (stderr, true) => Err(missing(
+            format!("sudo -n: {}", stderr.unwrap_or("no answer")),
             format!(
                 "allow sudo without a password: `{user} ALL=(ALL) NOPASSWD: ALL` in /etc/sudoers.d/labrys on the machine"
             ),
@@ -184,9 +184,9 @@ fn root(answer: &MachineAnswer<'_>) -> ProbeResult {
     }
 }
 
-fn iptables(answer: &MachineAnswer<'_>) -> ProbeResult {
-    match answer.about("iptables:") {
-        None if answer.about("iptables").is_some() => Ok("created a chain and removed it".to_owned()),
+fn iptables(answer: &ScriptOutput<'_>) -> ProbeResult {
+    match answer.field("iptables:") {
+        None if answer.field("iptables").is_some() => Ok("created a chain and removed it".to_owned()),
         error => Err(missing(
             error.unwrap_or("no answer"),
             "sudo apt-get install iptables on the machine. Root is needed (see above)",
@@ -194,12 +194,12 @@ fn iptables(answer: &MachineAnswer<'_>) -> ProbeResult {
     }
 }
 
-fn modules(answer: &MachineAnswer<'_>) -> ProbeResult {
-    if answer.about("iptables").is_none() {
+fn modules(answer: &ScriptOutput<'_>) -> ProbeResult {
+    if answer.field("iptables").is_none() {
         return Err(not_tested("needs iptables, which is missing (see above)"));
     }
-    match answer.about("modules") {
-        Some("all") => Ok("all that faults use".to_owned()),
+    match answer.field("modules") {
+        Some("all") => Ok("all required modules are available".to_owned()),
         Some(absent) => {
             let words = absent.split_ascii_whitespace().map(|name| {
                 let purpose = MODULES.iter().find(|module| module.0 == name).map_or("?", |module| module.1);
@@ -212,14 +212,14 @@ fn modules(answer: &MachineAnswer<'_>) -> ProbeResult {
     }
 }
 
-fn clock(answer: &MachineAnswer<'_>) -> ProbeResult {
+fn clock(answer: &ScriptOutput<'_>) -> ProbeResult {
     let ns = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as i128;
-    let there = answer.about("now").and_then(|now| now.parse::<i128>().ok());
+    let there = answer.field("now").and_then(|now| now.parse::<i128>().ok());
     let Some(there) = there else { return Err(degraded("`date` does not print nanoseconds", "")) };
     // The machine read its clock between these two times.
     let off_ns = (there - ns(answer.answered_at)).max(ns(answer.asked_at) - there).max(0);
     let off_ms = off_ns / 1_000_000;
-    if off_ms <= CLOCKS_AGREE_WITHIN.as_millis() as i128 {
+    if off_ms <= MAX_CLOCK_SKEW.as_millis() as i128 {
         return Ok("agrees with this machine's clock".to_owned());
     }
     let direction = if there > ns(answer.answered_at) { "ahead of" } else { "behind" };
@@ -230,36 +230,36 @@ fn clock(answer: &MachineAnswer<'_>) -> ProbeResult {
 }
 
 /// Whether the clock can be changed. The probe does not change it.
-fn real_clock(answer: &MachineAnswer<'_>) -> ProbeResult {
+fn real_clock(answer: &ScriptOutput<'_>) -> ProbeResult {
     const CAP_SYS_TIME: u64 = 1 << 25;
-    if !answer.is_real_clock_asked_for {
+    if !answer.uses_real_clock {
         return Ok("not used: clock faults do not change the machine's clock".to_owned());
     }
-    let capabilities = answer.about("capabilities").and_then(|text| u64::from_str_radix(text, 16).ok());
+    let capabilities = answer.field("capabilities").and_then(|text| u64::from_str_radix(text, 16).ok());
     if capabilities.is_none_or(|all| all & CAP_SYS_TIME == 0) {
         return Err(missing(
             "the user on the machine may not set the clock (CAP_SYS_TIME is missing)",
             "set `sudo = true` or `user = \"root\"` in hosts.toml. In a container, remove `real-clock`: the clock is the host's",
         ));
     }
-    match answer.about("keepers") {
+    match answer.field("keepers") {
         Some("none") | None => Ok("may be set; no known time service is running".to_owned()),
         Some(keepers) => Ok(format!("may be set; stopped during clock faults: {keepers}")),
     }
 }
 
-fn disk_space(answer: &MachineAnswer<'_>) -> ProbeResult {
+fn disk_space(answer: &ScriptOutput<'_>) -> ProbeResult {
     const FIX: &str = "free disk space on the machine, or set another `directory` in hosts.toml";
-    let Some(free_mib) = answer.about("free").and_then(|free| free.parse::<u64>().ok()).map(|kib| kib >> 10)
+    let Some(free_mib) = answer.field("free").and_then(|free| free.parse::<u64>().ok()).map(|kib| kib >> 10)
     else {
-        let why = answer.about("unwritable").unwrap_or("no answer");
+        let why = answer.field("unwritable").unwrap_or("no answer");
         return Err(missing(format!("the directory is not writable: {why}"), FIX));
     };
     enough(free_mib, (256, 1024), format!("{free_mib} MiB free"), FIX)
 }
 
-fn port(answer: &MachineAnswer<'_>) -> ProbeResult {
-    let (state, port) = answer.about("port").and_then(|line| line.split_once(' ')).unwrap_or_default();
+fn port(answer: &ScriptOutput<'_>) -> ProbeResult {
+    let (state, port) = answer.field("port").and_then(|line| line.split_once(' ')).unwrap_or_default();
     if state == "free" {
         return Ok(format!("{port} is free"));
     }
@@ -271,8 +271,8 @@ fn port(answer: &MachineAnswer<'_>) -> ProbeResult {
     ))
 }
 
-fn fuse(answer: &MachineAnswer<'_>) -> ProbeResult {
-    match answer.about("fuse") {
+fn fuse(answer: &ScriptOutput<'_>) -> ProbeResult {
+    match answer.field("fuse") {
         Some(_) => Ok("/dev/fuse exists".to_owned()),
         None => Err(missing("/dev/fuse is missing", "sudo modprobe fuse on the machine")),
     }
@@ -290,8 +290,7 @@ mod tests {
             Login { name: "n1".to_owned(), target: "10.0.0.1".to_owned(), sudo: true, ..Login::default() };
         let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
         let (asked_at, answered_at) = (at(4), at(6));
-        let answer =
-            MachineAnswer { login: &login, text, asked_at, answered_at, is_real_clock_asked_for: true };
+        let answer = ScriptOutput { login: &login, text, asked_at, answered_at, uses_real_clock: true };
         probes(connection, &answer)
     }
 
@@ -304,7 +303,7 @@ mod tests {
     fn a_machine_that_meets_every_requirement_can_run_tests() {
         let probes = probes_of(COMPLETE);
         assert!(probes.iter().all(|probe| probe.status == ProbeStatus::Ok), "{probes:?}");
-        assert_eq!(probes.len(), ROWS.len() + 1);
+        assert_eq!(probes.len(), REQUIREMENTS.len() + 1);
         assert_eq!(probes[0].name, "n1: ssh");
     }
 

@@ -1,4 +1,4 @@
-//! [`ThisMachine`]: the clock of the machine that this process is on, and the services that keep it right.
+//! [`ThisMachine`]: the real system clock, and the services that synchronize it.
 
 use std::io;
 use std::process::{Command, Stdio};
@@ -7,14 +7,14 @@ use labrys_nemesis::machine_clock::{Machine, Reading};
 use nix::libc;
 use nix::time::{ClockId, clock_gettime};
 
-/// The services that keep clocks right, by the names of their units. Debian calls them otherwise than others do.
-pub(crate) const KEEPERS: &[&str] =
+/// systemd units that synchronize the clock, under their Debian names and those of other distributions.
+pub(crate) const TIME_SERVICES: &[&str] =
     &["chronyd", "chrony", "ntpd", "ntp", "ntpsec", "openntpd", "systemd-timesyncd"];
 
-/// How often the two clocks are read to find the moment at which they were read together.
+/// Number of clock samples. The one with the smallest gap between its readings is used.
 const READINGS: usize = 10;
 
-/// The clock of this very machine. Whoever moves it needs `CAP_SYS_TIME`.
+/// The clock of this machine. Changing it requires `CAP_SYS_TIME`.
 pub struct ThisMachine;
 
 impl Machine for ThisMachine {
@@ -58,11 +58,12 @@ impl Machine for ThisMachine {
 
     fn keepers(&self) -> io::Result<Vec<String>> {
         let mut running = Vec::new();
-        for service in KEEPERS {
+        for service in TIME_SERVICES {
             match systemctl(&["is-active", "--quiet", service]) {
                 Ok(true) => running.push((*service).to_owned()),
                 Ok(false) => {}
-                // Without systemd nothing is known to run; what runs nevertheless will show, as the clock does not stay wrong.
+                // Without systemd, no service can be found. One that runs anyway shows up later, by correcting the
+                // clock.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => break,
                 Err(error) => return Err(error),
             }
@@ -84,24 +85,24 @@ fn now_ns(clock: ClockId) -> io::Result<i64> {
     Ok(now.tv_sec().saturating_mul(1_000_000_000).saturating_add(now.tv_nsec()))
 }
 
-/// One that changes nothing.
+/// Returns a `timex` that changes nothing.
 #[allow(unsafe_code, reason = "libc has no other way to make one")]
 fn adjustment() -> libc::timex {
-    // SAFETY: a plain structure of integers, of which all zeroes are a value: `modes` 0 changes nothing.
+    // SAFETY: `timex` consists of integers, so all zeroes is a valid value.
     unsafe { std::mem::zeroed() }
 }
 
-/// Changes what its modes say, and says how things are then.
+/// Calls `adjtimex`, and returns the resulting state.
 #[allow(unsafe_code, reason = "neither nix nor rustix has adjtimex")]
 fn adjust(mut change: libc::timex) -> io::Result<libc::timex> {
-    // SAFETY: the pointer is to a structure of ours, which the kernel reads and writes before the call returns.
+    // SAFETY: the pointer refers to a live local, which the kernel accesses only during the call.
     match unsafe { libc::adjtimex(&raw mut change) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(change),
     }
 }
 
-/// Whether it has succeeded.
+/// Runs `systemctl`, and returns whether it succeeded.
 fn systemctl(arguments: &[&str]) -> io::Result<bool> {
     let mut command = Command::new("systemctl");
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -113,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_readings_of_this_machine_are_in_order_and_its_tick_is_one_that_the_kernel_takes() {
+    fn the_raw_clock_advances_and_the_tick_is_in_range() {
         let (first, second) = (ThisMachine.read().expect("it says"), ThisMachine.read().expect("it says"));
         assert!(second.raw_ns > first.raw_ns);
         // Only read: `modes` 0.

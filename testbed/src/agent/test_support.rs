@@ -1,4 +1,4 @@
-//! What the tests of both ends share.
+//! Test helpers for both ends of the agent protocol.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -8,9 +8,9 @@ use labrys_nemesis::DaemonSpec;
 
 use super::protocol::AgentSetup;
 
-pub const NO_SILENCE_MS: u64 = 600_000;
+pub const LONG_TIMEOUT_MS: u64 = 600_000;
 
-/// For the node `n1` at 127.0.0.1, beside a node that is elsewhere.
+/// Returns the setup for node `n1` at 127.0.0.1, with one remote peer.
 pub fn setup(directory: &Path, silence_ms: u64) -> AgentSetup {
     let address = |last| IpAddr::V4(Ipv4Addr::new(127, 0, 0, last));
     AgentSetup {

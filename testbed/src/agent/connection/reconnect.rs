@@ -1,0 +1,199 @@
+//! Connection maintenance: handshake, reading, reconnecting and heartbeats.
+
+use std::io::{BufReader, Read, Write};
+use std::sync::{Arc, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::super::protocol::{ActivityReader, FromAgent, Response, ToAgent, line, read_line};
+use super::super::watchdog::Watchdog;
+use super::{CallError, Channel, ConnectError, Shared};
+use crate::process::lock;
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+pub(super) type Reader = BufReader<Box<dyn Read + Send>>;
+
+impl Shared {
+    /// Opens a channel, performs the handshake, and resends all unanswered requests. Fails if the channel is idle for
+    /// `within`.
+    pub(super) fn connect(&self, within: Duration) -> Result<Reader, ConnectError> {
+        let node = &self.setup.node;
+        let watchdog = Watchdog::start(within)
+            .map_err(|error| ConnectError { reason: format!("{node}: {error}"), is_final: false })?;
+        let mut state = lock(&self.state);
+        if let Some(closed) = &state.closed {
+            return Err(ConnectError { reason: closed.clone(), is_final: true });
+        }
+        // From here on, `close` aborts this attempt at any stage.
+        state.watchdog = Some(Arc::clone(&watchdog));
+        drop(state);
+        let result = self.handshake(&watchdog);
+        result.map_err(|connect_error| {
+            watchdog.cut();
+            match watchdog.timed_out_after() {
+                // The timeout is the real cause of the transport's error.
+                Some(silent) => ConnectError {
+                    reason: format!(
+                        "{node}: nothing was received for {:.1} s while connecting",
+                        silent.as_secs_f64()
+                    ),
+                    is_final: false,
+                },
+                None => connect_error,
+            }
+        })
+    }
+
+    fn handshake(&self, watchdog: &Arc<Watchdog>) -> Result<Reader, ConnectError> {
+        let Channel { mut writer, reader, close_reason } = self.transport.open(watchdog)?;
+        let activity = Arc::clone(watchdog);
+        let reader = ActivityReader { reader, note: move || activity.record_activity() };
+        let mut reader: Reader = BufReader::new(Box::new(reader));
+        let node = &self.setup.node;
+        let temporary = |reason: String| ConnectError { reason, is_final: false };
+        let hello =
+            line(&ToAgent::Hello(self.setup.clone())).map_err(|error| temporary(error.to_string()))?;
+        let message = writer.write_all(hello.as_bytes()).and_then(|()| writer.flush());
+        let answer = message.and_then(|()| read_line(&mut reader, self.timing.max_line_bytes));
+        let read = answer.as_ref().ok().cloned().flatten().and_then(|text| serde_json::from_str(&text).ok());
+        let (incarnation, undone) = match read {
+            Some(FromAgent::Welcome { incarnation, undone }) => (incarnation, undone),
+            Some(FromAgent::Refused { reason }) => {
+                return Err(ConnectError {
+                    reason: format!("{node}: the agent rejected the connection: {reason}"),
+                    is_final: true,
+                });
+            }
+            _ => {
+                watchdog.cut();
+                let detail = answer.err().map(|error| format!(" ({error})")).unwrap_or_default();
+                return Err(temporary(format!(
+                    "{node}: the agent did not start{detail}: {}",
+                    close_reason()
+                )));
+            }
+        };
+        watchdog.set_timeout(self.timing.idle_timeout);
+        // Hold the writer until the resend is done, so that a concurrent request is either resent here or written to
+        // the new writer. Otherwise it would be lost until its timeout.
+        let mut held = lock(&self.writer);
+        let mut state = lock(&self.state);
+        state.incarnation = Some(incarnation);
+        let now = Instant::now();
+        for report in undone {
+            tracing::warn!(node, fault = report.fault_id, "a restarted agent undid a fault early");
+            state.ended_early.entry(report.fault_id).or_insert((report, now));
+        }
+        let mut again = String::new();
+        for pending in state.pending.values_mut().filter(|pending| pending.answer.is_none()) {
+            let is_another = pending.sent_to.is_some_and(|sent_to| sent_to != incarnation);
+            if is_another && !pending.is_idempotent {
+                let reason = format!("{node}: the agent exited, and its successor undid its faults");
+                pending.answer = Some(Err(CallError(reason)));
+            } else {
+                pending.sent_to = Some(incarnation);
+                again.push_str(&pending.line);
+            }
+        }
+        drop(state);
+        self.changed.notify_all();
+        // If the write fails, the reader notices and reconnects.
+        let is_written = writer.write_all(again.as_bytes()).and_then(|()| writer.flush()).is_ok();
+        *held = is_written.then_some(writer);
+        Ok(reader)
+    }
+
+    pub(super) fn maintain(&self, mut reader: Reader) {
+        let heartbeat_timeout = Duration::from_millis(self.setup.silence_ms);
+        loop {
+            self.read_all(&mut reader);
+            let lost_at = Instant::now();
+            self.drop_connection();
+            reader = loop {
+                if lock(&self.state).closed.is_some() {
+                    return;
+                }
+                match self.connect(heartbeat_timeout) {
+                    Ok(reader) => break reader,
+                    Err(connect_error) => {
+                        tracing::warn!(node = self.setup.node, "{}", connect_error.reason);
+                        // After twice the heartbeat timeout, the agent has certainly shut down.
+                        let given_up = lost_at.elapsed() > 2 * heartbeat_timeout;
+                        if connect_error.is_final || given_up {
+                            self.close(&connect_error.reason);
+                            return;
+                        }
+                    }
+                }
+                std::thread::sleep(RETRY_DELAY);
+            };
+            tracing::info!(node = self.setup.node, "reconnected to the agent");
+        }
+    }
+
+    fn drop_connection(&self) {
+        // Close first, to unblock a thread that holds the writer.
+        self.cut();
+        *lock(&self.writer) = None;
+        let mut state = lock(&self.state);
+        state.watchdog = None;
+        state.lost += 1;
+        if state.closed.is_none() {
+            tracing::warn!(node = self.setup.node, "the connection to the agent was lost");
+        }
+    }
+
+    fn read_all(&self, reader: &mut Reader) {
+        let malformed = |error: String| {
+            // Reconnecting would produce the same response.
+            self.close(&format!("{}: malformed message from the agent: {error}", self.setup.node));
+        };
+        loop {
+            let text = match read_line(reader, self.timing.max_line_bytes) {
+                Ok(Some(text)) => text,
+                Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+                    return malformed(error.to_string());
+                }
+                Ok(None) | Err(_) => return,
+            };
+            match serde_json::from_str(&text) {
+                Ok(FromAgent::Response { id, answer }) => self.answered(id, answer),
+                // Receiving it has already reset the watchdog.
+                Ok(_) => {}
+                Err(error) => return malformed(error.to_string()),
+            }
+        }
+    }
+
+    fn answered(&self, id: u64, answer: Response) {
+        let mut state = lock(&self.state);
+        if matches!(answer, Response::Finished(_)) {
+            // The agent is exiting. Reconnecting would start a new one.
+            state.closed.get_or_insert_with(|| "the agent has exited as requested".to_owned());
+        }
+        if let Some(pending) = state.pending.get_mut(&id) {
+            pending.answer = Some(Ok(answer));
+        }
+        drop(state);
+        self.changed.notify_all();
+    }
+
+    /// Sends heartbeats until the connection is closed for good. A stalled peer blocks this until the watchdog fires.
+    pub(super) fn send_heartbeats(&self) {
+        loop {
+            let state = lock(&self.state);
+            if state.closed.is_some() {
+                return;
+            }
+            let received = state.pending.keys().next().map_or(state.last_id, |first| first - 1);
+            drop(state);
+            if let Ok(heartbeat) = line(&ToAgent::Heartbeat { received }) {
+                self.write(&heartbeat);
+            }
+            let is_open = |state: &mut super::State| state.closed.is_none();
+            let waited =
+                self.changed.wait_timeout_while(lock(&self.state), self.timing.heartbeat_interval, is_open);
+            drop(waited.unwrap_or_else(PoisonError::into_inner));
+        }
+    }
+}
