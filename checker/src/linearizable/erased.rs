@@ -91,6 +91,8 @@ pub(crate) trait AnyCalls: Sync {
     fn is_pure(&self, call: u32) -> bool;
     fn role(&self, call: u32) -> Option<Role<'_>>;
     fn step(&self, state: &State, call: u32) -> Option<State>;
+    /// Applies the calls in `order` to the initial state, without relying on any hint. Returns the first illegal call and its refusal.
+    fn replay(&self, order: &[u32]) -> Result<(), (u32, String)>;
     fn refusal(&self, state: &State, call: u32) -> String;
     fn is_past(&self, state: &State, call: u32) -> bool;
     fn in_words(&self, call: u32) -> String;
@@ -141,12 +143,17 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
     fn step(&self, state: &State, call: u32) -> Option<State> {
         let call = self.call(call);
         let next = self.model.step(state.typed(), call)?;
-        if !self.model.is_pure(call) {
-            return Some(State::new(next));
+        // For a pure call, sharing `state` saves an allocation and later comparisons.
+        Some(if self.model.is_pure(call) { state.clone() } else { State::new(next) })
+    }
+
+    fn replay(&self, order: &[u32]) -> Result<(), (u32, String)> {
+        let mut state = Model::init(self.model);
+        for &position in order {
+            let call = self.call(position);
+            state = self.model.step(&state, call).ok_or_else(|| (position, self.model.refusal(&state, call)))?;
         }
-        debug_assert_eq!(next, *state.typed::<M::State>(), "{call:?} is said to be pure");
-        // Keeping `state` saves a copy, and comparisons later.
-        Some(state.clone())
+        Ok(())
     }
 
     fn refusal(&self, state: &State, call: u32) -> String {
@@ -252,6 +259,11 @@ impl<'m> Operations<'m> {
     /// The names of the operations at these positions.
     pub fn names(&self, positions: &[u32]) -> Vec<u64> {
         positions.iter().map(|&position| self.intervals[position as usize].operation).collect()
+    }
+
+    /// See [`AnyCalls::replay`].
+    pub fn replay(&self, order: &[u32]) -> Result<(), (u32, String)> {
+        self.calls.replay(order)
     }
 
     pub fn class(&self) -> Option<Class> {

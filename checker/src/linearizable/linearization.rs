@@ -1,47 +1,46 @@
-//! [`check`]: an order is a linearization, before anybody is given it.
+//! Verifies a linearization before the verdict `valid` is given.
 //!
-//! The checks are those of the definition (Herlihy and Wing 1990, section 2), and know nothing of how the order was found:
-//! it has every operation that completed once and every other one at most once; the model allows it, step by step; and nothing stands in it
-//! before what had completed strictly before it was invoked. O(n) and the steps.
+//! The checks follow the definition (Herlihy and Wing 1990, section 2) and do not depend on how the order was found. They use only
+//! [`Model::init`](crate::model::Model::init) and [`Model::step`](crate::model::Model::step), so neither a bug in an algorithm nor a wrong
+//! hint of a model can cause a false `valid`. O(n) steps of the model.
 
-use super::problem::Interval;
-use crate::model::Model;
+use super::erased::Operations;
 
-/// Whether `order`, by position, is a linearization of `intervals`.
-pub(crate) fn check<M: Model>(
-    model: &M,
-    intervals: &[Interval<M::Call>],
-    order: &[u32],
-) -> Result<(), String> {
+/// Checks that `order`, a list of positions, contains every completed operation once and every other one at most once, respects
+/// real time, and is legal in the model.
+///
+/// # Errors
+/// Describes the first rule that is broken.
+pub(crate) fn verify(operations: &Operations<'_>, order: &[u32]) -> Result<(), String> {
+    let intervals = &operations.intervals;
     let mut is_placed = vec![false; intervals.len()];
-    let mut state = model.init();
     let mut latest_invocation = 0;
     for &position in order {
         let interval = &intervals[position as usize];
         let name = interval.operation;
         if std::mem::replace(&mut is_placed[position as usize], true) {
-            return Err(format!("operation {name} stands twice in a linearization"));
+            return Err(format!("operation {name} appears twice in the linearization"));
         }
         if interval.completed.is_some_and(|completed| completed.at < latest_invocation) {
-            return Err(format!("operation {name} stands in a linearization behind one that came later"));
+            return Err(format!("operation {name} violates real-time order in the linearization"));
         }
         latest_invocation = latest_invocation.max(interval.invoked_at);
-        state = model.step(&state, &interval.call).ok_or_else(|| {
-            let refusal = model.refusal(&state, &interval.call);
-            format!("operation {name} is not legal in a linearization: {refusal}")
-        })?;
     }
-    match intervals.iter().zip(is_placed).find(|(interval, placed)| interval.completed.is_some() && !placed) {
-        Some((missing, _)) => Err(format!("operation {} is missing in a linearization", missing.operation)),
-        None => Ok(()),
+    let mut all = intervals.iter().zip(is_placed);
+    if let Some((missing, _)) = all.find(|(interval, is_placed)| interval.completed.is_some() && !is_placed) {
+        return Err(format!("operation {} is missing from the linearization", missing.operation));
     }
+    operations.replay(order).map_err(|(position, refusal)| {
+        let name = intervals[position as usize].operation;
+        format!("operation {name} is illegal in the linearization: {refusal}")
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use labrys_history::Value;
 
-    use super::super::problem::Completed;
+    use super::super::problem::{Completed, Interval};
     use super::*;
     use crate::models::{Register, RegisterCall};
 
@@ -56,14 +55,14 @@ mod tests {
             invoked_at,
             completed: completed.map(|at| Completed { at, index: 10 + operation }),
         };
-        let intervals: Vec<_> = (0..).zip(calls).map(interval).collect();
-        let problem =
-            |order: &[u32]| check(&Register::new(Value::Nil), &intervals, order).err().unwrap_or_default();
+        let model = Register::new(Value::Nil);
+        let operations = Operations::of(&model, (0..).zip(calls).map(interval));
+        let problem = |order: &[u32]| verify(&operations, order).err().unwrap_or_default();
         assert_eq!(problem(&[0, 2, 1]), "");
         assert_eq!(problem(&[0, 2, 1, 3]), "");
-        assert_eq!(problem(&[0, 2]), "operation 1 is missing in a linearization");
-        assert_eq!(problem(&[0, 2, 1, 1]), "operation 1 stands twice in a linearization");
-        assert_eq!(problem(&[1, 0, 2]), "operation 0 stands in a linearization behind one that came later");
-        assert!(problem(&[0, 1, 2]).starts_with("operation 2 is not legal in a linearization: read 1"));
+        assert_eq!(problem(&[0, 2]), "operation 1 is missing from the linearization");
+        assert_eq!(problem(&[0, 2, 1, 1]), "operation 1 appears twice in the linearization");
+        assert_eq!(problem(&[1, 0, 2]), "operation 0 violates real-time order in the linearization");
+        assert!(problem(&[0, 1, 2]).starts_with("operation 2 is illegal in the linearization: read 1"));
     }
 }

@@ -54,7 +54,7 @@ pub(crate) use resumable::Resumable;
 pub use surviving::CONFIGURATIONS_LIMIT;
 
 use crate::budget::{Budget, Exhausted, Meter};
-use crate::check::{CheckError, Checker, Context};
+use crate::check::{CheckError, Checker, Context, bug_report};
 use crate::model::{Model, ModelError};
 use crate::online::Online;
 use crate::polynomial::{self, Checked};
@@ -152,7 +152,10 @@ pub fn decide<M: Model>(model: &M, intervals: &[Interval<M::Call>], context: &Co
 pub(crate) fn decided(operations: &Operations<'_>, context: &Context<'_>) -> Decision {
     let meter = Meter::new(context.budget);
     match answer(operations, context.algorithm, &meter, Turn::unlimited(&|| true)).outcome {
-        Outcome::Linearizable(order) => Decision::Linearizable(operations.names(&order)),
+        Outcome::Linearizable(order) => match linearization::verify(operations, &order) {
+            Ok(()) => Decision::Linearizable(operations.names(&order)),
+            Err(problem) => Decision::Unknown(bug_report(&problem)),
+        },
         Outcome::NonLinearizable(failure) => {
             Decision::NonLinearizable(Box::new(explained(operations, failure, &meter).0))
         }
@@ -245,15 +248,6 @@ fn search(
         )),
     };
     Ok(Answered { outcome, algorithm: solved.algorithm, statistics })
-}
-
-/// Whether an order is a linearization.
-///
-/// # Errors
-/// Why not.
-fn checked(operations: &Operations<'_>, order: &[u32]) -> Result<(), String> {
-    let (model, intervals) = operations.erased();
-    linearization::check(&model, &intervals, order)
 }
 
 /// The evidence for a failure, and a sentence of it.

@@ -12,7 +12,7 @@ use super::erased::{AnyModel, Operations};
 use super::in_sequence::{self, InSequence, Touching};
 use super::initial;
 use super::race::Turn;
-use super::{ALGORITHM, Linearizable, Outcome, answer, checked, explained, reason};
+use super::{ALGORITHM, Answered, Linearizable, Outcome, answer, explained, linearization, reason};
 use crate::budget::Meter;
 use crate::check::{Context, bug_report};
 use crate::class::Class;
@@ -276,26 +276,36 @@ impl Part<'_> {
         meter: &Meter<'_>,
         turn: Turn<'_>,
     ) -> Option<PartitionVerdict> {
-        let operations = &self.operations;
-        let answered = answer(operations, context.algorithm, meter, turn);
+        let answered = answer(&self.operations, context.algorithm, meter, turn);
         if let Outcome::Linearizable(order) = &answered.outcome
             && !in_sequence::is_kept(&self.touching, order)
         {
-            let (model, intervals) = operations.erased();
+            let (model, intervals) = self.operations.erased();
             let model = InSequence(model);
             let operations = Operations::of(&model, in_sequence::linked(&intervals, &self.touching));
-            let part = Part { key: self.key.clone(), operations, number: self.number, touching: Vec::new() };
-            return part.check_operations(context, meter, turn);
+            let answered = answer(&operations, context.algorithm, meter, turn);
+            return self.conclude(&operations, answered, context, meter);
         }
+        self.conclude(&self.operations, answered, context, meter)
+    }
+
+    /// Turns the answer for `operations` into a verdict: verifies a linearization, or explains a failure.
+    fn conclude(
+        &self,
+        operations: &Operations<'_>,
+        answered: Answered,
+        context: &Context<'_>,
+        meter: &Meter<'_>,
+    ) -> Option<PartitionVerdict> {
         let mut verdict = match answered.outcome {
-            Outcome::Linearizable(order) if context.linearization => match checked(operations, &order) {
-                Ok(()) => PartitionVerdict {
-                    linearization: Some(operations.names(&order)),
-                    ..self.verdict(Validity::Valid, String::new())
-                },
-                Err(wrong) => self.verdict(Validity::Unknown, bug_report(&wrong)),
+            Outcome::Linearizable(order) => match linearization::verify(&self.operations, &order) {
+                Ok(()) => {
+                    assert!(in_sequence::is_kept(&self.touching, &order), "the linearization reorders a client");
+                    let linearization = context.linearization.then(|| operations.names(&order));
+                    PartitionVerdict { linearization, ..self.verdict(Validity::Valid, String::new()) }
+                }
+                Err(problem) => self.verdict(Validity::Unknown, bug_report(&problem)),
             },
-            Outcome::Linearizable(_) => self.verdict(Validity::Valid, String::new()),
             Outcome::NonLinearizable(_)
                 if context.tries_initial && !initial::found_at_first(operations, false).0.is_nil() =>
             {

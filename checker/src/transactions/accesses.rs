@@ -26,6 +26,8 @@ pub(super) struct Accesses {
     pub in_real_time: Vec<(u32, u32)>,
     /// By operation, its session, and whether its outcome is known.
     session: Vec<(u32, bool)>,
+    /// The last operation of each session if its outcome is unknown.
+    unfinished: Vec<Option<u32>>,
     /// The number of keys.
     pub keys: usize,
     reads: Vec<Read>,
@@ -41,7 +43,7 @@ pub(super) struct Accesses {
 impl Accesses {
     /// No operations yet.
     pub fn new(sessions: usize, keys: usize) -> Accesses {
-        Accesses { sessions: vec![Vec::new(); sessions], keys, ..Accesses::default() }
+        Accesses { sessions: vec![Vec::new(); sessions], unfinished: vec![None; sessions], keys, ..Accesses::default() }
     }
 
     /// Adds the next operation, in order of invocation, with what it read from others and the keys that it wrote.
@@ -52,6 +54,7 @@ impl Accesses {
         if is_known {
             of_session.push(operation);
         }
+        self.unfinished[session as usize] = (!is_known).then_some(operation);
         self.session.push((session, is_known));
         self.reads.extend_from_slice(reads);
         self.writes.extend_from_slice(writes);
@@ -120,6 +123,16 @@ impl Accesses {
             (session, true) if self.lists.is_empty() => session,
             _ => NONE - 1 - operation,
         }
+    }
+
+    /// Returns the session of an operation.
+    pub fn session_of(&self, operation: u32) -> u32 {
+        self.session[operation as usize].0
+    }
+
+    /// Returns the operations of a session that are totally ordered: those with a known outcome, and the last one in any case.
+    pub fn in_session(&self, session: u32) -> impl Iterator<Item = u32> {
+        self.sessions[session as usize].iter().copied().chain(self.unfinished[session as usize])
     }
 
     /// Whether the outcome of an operation is known.

@@ -67,7 +67,7 @@ pub(super) fn find(
             [constraint.before, constraint.after].map(|operation| part_of[write_of(operation) as usize]);
         before == after && before != NONE
     };
-    let session_of = |constraint: &Constraint| accesses.chain(constraint.reader);
+    let session_of = |constraint: &Constraint| accesses.session_of(constraint.reader);
     let by_session = constraints.chunk_by(|a, b| session_of(a) == session_of(b));
     for of_session in by_session.filter(|of_session| of_session.iter().any(is_in_part)) {
         let found = find(accesses, kept, of_session, Orders::One, meter)?;

@@ -24,6 +24,7 @@ use super::history::{Action, INITIAL, NONE, Step, Transactions, end_of, sessions
 use super::list_append::Lists;
 use super::rw_register::{Assumption, Registers};
 use super::seen::{self, Constraint, Kept};
+use super::sequence::Effort;
 use super::{Isolation, Order, explain, real_time, sequence, within};
 use crate::budget::{Exhausted, Meter};
 use crate::verdict::{Evidence, InvolvedTransaction, IsolationAnomaly};
@@ -181,7 +182,7 @@ impl Question<'_> {
             return Ok(None);
         }
         let anomaly = self.anomaly_of_keys(transactions, meter)?;
-        if anomaly.is_some() || self.has_order(transactions, &accesses, constraints, usize::MAX, meter)? {
+        if anomaly.is_some() || self.has_order(transactions, &accesses, constraints, Effort::Complete, meter)? {
             return Ok(anomaly);
         }
         let mut what = format!("no order of all transactions that {level} allows explains what was read");
@@ -238,9 +239,7 @@ impl Question<'_> {
         let found = real_time::constraints(accesses, &moments, meter).and_then(|constraints| {
             // Nothing comes before an initial value, which is no transaction either.
             let is_possible = constraints.iter().all(|constraint| constraint.after != INITIAL);
-            // With the order that real time shows, a third of the writes have a second attempt, which is soon over.
-            let dead_ends = accesses.number() as usize;
-            Ok(is_possible && self.has_order(transactions, accesses, constraints, dead_ends, meter)?)
+            Ok(is_possible && self.has_order(transactions, accesses, constraints, Effort::Greedy, meter)?)
         });
         match found {
             Err(Exhausted::Steps | Exhausted::Memory(_)) => Ok(false),
@@ -248,19 +247,19 @@ impl Question<'_> {
         }
     }
 
-    /// Searches for an order of all transactions in which `constraints` hold, or the order of the lists. See [`sequence::exists`] for `dead_ends`.
+    /// Searches for an order of all transactions in which `constraints` hold, or the order of the lists.
     fn has_order(
         &self,
         transactions: &Transactions<'_>,
         accesses: &Accesses,
         constraints: Vec<Constraint>,
-        dead_ends: usize,
+        effort: Effort,
         meter: &Meter<'_>,
     ) -> Result<bool, Exhausted> {
         let constraints = self.lists.map_or(constraints, |lists| order_of_appends(transactions, lists));
         if self.demand == Demand::Serial {
             let ends = ends(transactions, false);
-            return sequence::exists(accesses, &constraints, &ends, false, dead_ends, meter);
+            return sequence::exists(accesses, &constraints, &ends, false, effort, meter);
         }
         let is_exclusive = self.demand == Demand::ExclusiveSnapshot;
         // The second operation of each transaction commits. Both transactions of a constraint write the same key.
@@ -271,7 +270,7 @@ impl Question<'_> {
         };
         let constraints: Vec<Constraint> = constraints.iter().map(of_commits).collect();
         let (accesses, ends) = (accesses.split(), ends(transactions, true));
-        sequence::exists(&accesses, &constraints, &ends, is_exclusive, dead_ends, meter)
+        sequence::exists(&accesses, &constraints, &ends, is_exclusive, effort, meter)
     }
 }
 

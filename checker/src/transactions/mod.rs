@@ -17,7 +17,7 @@
 //! - `anomalies` and [`consistency`] are the tables of anomalies and levels; `findings` and `explain` make the verdict of it.
 //! - `counterexample` finds a small part of a history that is wrong by itself.
 //!
-//! [`sessions`] decides on guarantees for single reads and writes. `accesses`, `seen`, `contradiction`, `implied` and `sequence`, which it shares with the
+//! [`sessions`] decides on guarantees for single reads and writes. `accesses`, `seen`, `contradiction`, `polygraph` and `sequence`, which it shares with the
 //! decider, and `real_time` know only which operation read what which other one wrote.
 
 mod accesses;
@@ -32,8 +32,8 @@ mod explain;
 mod findings;
 mod graph;
 mod history;
-mod implied;
 mod list_append;
+mod polygraph;
 mod real_time;
 mod rw_register;
 mod seen;

@@ -170,8 +170,8 @@ pub(super) fn constraints(
     };
     let mut constraints = Vec::new();
     let mut pace = Pace::new(meter);
-    for (session, operations) in (0..).zip(&accesses.sessions) {
-        for &operation in operations {
+    for session in 0..accesses.sessions.len() as u32 {
+        for operation in accesses.in_session(session) {
             let reads = accesses.reads(operation);
             if !reads.is_empty() {
                 observer.see(session, read_of(operation), &mut pace)?;
@@ -190,8 +190,8 @@ pub(super) fn of_own_writes(accesses: &Accesses) -> Vec<Constraint> {
     let mut constraints = Vec::new();
     // By key, who wrote last, and the operation.
     let mut written: Vec<(u32, u32)> = vec![(NONE, NONE); accesses.keys];
-    for (session, operations) in (0..).zip(&accesses.sessions) {
-        for &operation in operations {
+    for session in 0..accesses.sessions.len() as u32 {
+        for operation in accesses.in_session(session) {
             for &read in accesses.reads(operation) {
                 let (by, before) = written[read.key as usize];
                 if by == session {

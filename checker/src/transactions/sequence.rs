@@ -1,67 +1,134 @@
-//! Is there one order of all operations, with those of each session in their order, that explains what was read? If real time counts, an operation
-//! that ended before another one began comes first.
+//! Searches for a total order of all operations that respects session order and explains every read. If real time counts, an operation
+//! that completed before another one was invoked comes first.
 //!
-//! NP-complete, so this is a search with a budget. For a fixed number of sessions it is polynomial: which operations were placed decides what may
-//! come next, however they were ordered, since a value is replaced only when all have read it that do (Biswas and Enea, "On the complexity of
-//! checking transactional consistency", OOPSLA 2019). So a set of operations that led nowhere is not tried again. Only such sets are kept: in
-//! O(n · sessions), an order is found that needs no second attempts, as a rule that of real time.
+//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · sessions) if it needs no backtracking, as is usual
+//! when timestamps reflect the commit order. The set of placed operations determines what may come next, whatever their order, because a
+//! value is overwritten only after all its readers (Biswas and Enea, "On the complexity of checking transactional consistency",
+//! OOPSLA 2019). The search therefore memoizes the sets that led to a dead end.
 //!
-//! Most operations are no choice, and are placed as soon as they can be: see [`Order::is_safe`]. A wrong choice may show only when
-//! all concurrent operations are placed. So a search that makes no progress gives up beginnings that are [deadlocked](Order::is_deadlocked), without
-//! trying these operations in every order. If that is not enough either, it begins again with all that is [`implied`], unless there are more than
-//! [`implied::MOST_OPERATIONS`].
+//! Most operations need no choice and are placed as early as possible: see [`Order::is_safe`]. A wrong choice may show only when all
+//! concurrent operations are placed, so a search that makes no progress prunes [deadlocked](Order::is_deadlocked) prefixes. After too many
+//! dead ends, the [`polygraph`] solver takes over. Either way, the order found is [replayed](verify) before it counts.
 //!
-//! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations ([`Accesses::split`]). With snapshot isolation no
-//! two transactions overlap that write the same key: a read then claims the keys that its transaction will write.
+//! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations ([`Accesses::split`]). Under snapshot
+//! isolation, transactions that write the same key do not overlap: the first operation claims the keys that the second will write.
 
 use rustc_hash::FxHashSet;
 
 use super::accesses::Accesses;
 use super::graph::{Dependency, Edges, Graph};
 use super::history::{INITIAL, NONE};
-use super::implied;
+use super::polygraph;
 use super::seen::Constraint;
 use crate::budget::{Account, Exhausted, Meter, Pace};
 
-/// So many dead ends without progress cost about as much as one search for a deadlock.
+/// This many dead ends without progress cost about as much as one deadlock test.
 const USUAL_DEAD_ENDS: usize = 16;
+/// The greedy search gives up after this many dead ends without progress, and one more for each 64 operations.
+const MAX_DEAD_ENDS: usize = 256;
 
-/// Whether there is such an order. `constraints` must hold in it. `ends` are the moments at which the operations ended: those that ended earlier are
-/// tried first. `is_exclusive`: each two operations are one transaction, and no two overlap that write the same key. The search is given up when more
-/// than `dead_ends` beginnings of an order have led nowhere.
+/// Returns whether an order exists that also satisfies `constraints`.
+///
+/// `ends` are the completion times, used only as a heuristic. If `is_exclusive`, each pair of operations is one transaction, and
+/// transactions that write the same key do not overlap.
 ///
 /// # Errors
-/// What ran out.
+/// Returns the limit that was reached.
 pub(super) fn exists(
     accesses: &Accesses,
     constraints: &[Constraint],
     ends: &[u64],
     is_exclusive: bool,
-    dead_ends: usize,
+    effort: Effort,
     meter: &Meter<'_>,
 ) -> Result<bool, Exhausted> {
     if constraints.iter().any(|constraint| constraint.after == INITIAL) {
         return Ok(false);
     }
-    let number = accesses.number();
-    let at_first =
-        if number <= implied::MOST_OPERATIONS { dead_ends.min(number as usize) } else { dead_ends };
-    match search(Order::new(accesses, constraints, is_exclusive), ends, at_first, meter) {
-        Err(Exhausted::Steps | Exhausted::Memory(_)) if at_first < dead_ends => {
-            let order = Order::with_implied(accesses, constraints, is_exclusive, meter)?;
-            order.map_or(Ok(false), |order| search(order, ends, dead_ends, meter))
+    let known = precedence(accesses, constraints);
+    let dead_ends = MAX_DEAD_ENDS + accesses.number() as usize / 64;
+    let order = match search(Order::new(accesses, &known, is_exclusive), ends, dead_ends, meter) {
+        Err(Exhausted::Steps | Exhausted::Memory(_)) if effort == Effort::Complete => {
+            polygraph::solve(accesses, pairs(&known), ends, is_exclusive, meter)?
         }
-        found => found,
+        order => order?,
+    };
+    if let Some(order) = &order {
+        // `check` reports a panic as a bug, with the verdict unknown.
+        assert_eq!(verify(accesses, &known, is_exclusive, order), Ok(()), "the commit order failed its replay");
     }
+    Ok(order.is_some())
 }
 
-/// Whether all operations can be placed: see [`exists`].
+/// How hard [`exists`] tries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Effort {
+    /// Only the greedy search. It fails with [`Exhausted::Steps`] if it gets stuck.
+    Greedy,
+    /// Until the question is decided or the budget runs out.
+    Complete,
+}
+
+/// Returns the edges that every order must respect: session order, write-read dependencies, `constraints` and real time.
+fn precedence(accesses: &Accesses, constraints: &[Constraint]) -> Graph {
+    let mut edges = Edges::new(accesses.number() as usize);
+    for operation in 0..accesses.number() {
+        let previous = accesses.previous[operation as usize];
+        if previous != NONE {
+            edges.add(previous, operation, Dependency::Process);
+        }
+        for read in accesses.reads(operation).iter().filter(|read| read.writer != INITIAL) {
+            edges.add(read.writer, operation, Dependency::WriteRead);
+        }
+    }
+    for constraint in constraints {
+        edges.add(constraint.before, constraint.after, Dependency::WriteWrite);
+    }
+    for &(earlier, later) in &accesses.in_real_time {
+        edges.add(earlier, later, Dependency::Realtime);
+    }
+    edges.into_graph()
+}
+
+fn pairs(graph: &Graph) -> impl Iterator<Item = (u32, u32)> {
+    (0..graph.nodes()).flat_map(|from| graph.edges_of(from).iter().map(move |edge| (from, edge.to)))
+}
+
+/// Replays `order` against the definition, independently of how it was found. O(n + edges).
+///
+/// # Errors
+/// Returns the rule that is broken.
+fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32]) -> Result<(), &'static str> {
+    let require = |holds: bool, rule| if holds { Ok(()) } else { Err(rule) };
+    let mut positions = vec![NONE; accesses.number() as usize];
+    let mut last_writers = vec![INITIAL; accesses.keys];
+    for (position, &operation) in (0..).zip(order) {
+        require(std::mem::replace(&mut positions[operation as usize], position) == NONE, "no operation twice")?;
+        for read in accesses.reads(operation) {
+            require(last_writers[read.key as usize] == read.writer, "reads return the last write")?;
+        }
+        for &key in accesses.writes(operation) {
+            let previous = std::mem::replace(&mut last_writers[key as usize], operation);
+            if is_exclusive && previous != INITIAL {
+                let start = accesses.first_of(operation / 2);
+                require(positions[previous as usize] < positions[start as usize], "writers do not overlap")?;
+            }
+        }
+    }
+    let is_required = |operation: &u32| accesses.is_known(*operation) || !accesses.writes(*operation).is_empty();
+    let mut required = (0..accesses.number()).filter(is_required);
+    require(required.all(|operation| positions[operation as usize] != NONE), "no operation is missing")?;
+    require(pairs(known).all(|(from, to)| positions[from as usize] < positions[to as usize]), "known edges hold")
+}
+
+/// The greedy search. Returns an order, or `None` if there is none. Fails with [`Exhausted::Steps`] after `dead_ends` dead ends without
+/// progress, or after that many more than there are operations.
 fn search(
     mut order: Order<'_>,
     ends: &[u64],
     dead_ends: usize,
     meter: &Meter<'_>,
-) -> Result<bool, Exhausted> {
+) -> Result<Option<Vec<u32>>, Exhausted> {
     let (mut pace, mut account) = (Pace::new(meter), Account::open(meter));
     let mut failed: FxHashSet<Box<[u32]>> = FxHashSet::default();
     let bytes_of_set = size_of_val(&*order.heads) + 2 * size_of::<Box<[u32]>>();
@@ -75,12 +142,12 @@ fn search(
             (longest, failed_before) = (order.placed.len(), failed.len());
         }
         if order.placed.len() == order.number {
-            return Ok(true);
+            return Ok(Some(order.placed));
         }
         let has_failed = failed.contains(&*order.heads);
         choices.push((order.placed.len(), if has_failed { Vec::new() } else { order.next(ends) }));
         let next = loop {
-            let Some((placed, untried)) = choices.last_mut() else { return Ok(false) };
+            let Some((placed, untried)) = choices.last_mut() else { return Ok(None) };
             order.take_back(*placed);
             let is_slow = failed.len() - failed_before > USUAL_DEAD_ENDS;
             if let Some(operation) = untried.pop()
@@ -90,7 +157,7 @@ fn search(
             }
             choices.pop();
             failed.insert(order.heads.clone().into_boxed_slice());
-            if failed.len() > dead_ends {
+            if failed.len() - failed_before.min(order.number) > dead_ends {
                 return Err(Exhausted::Steps);
             }
             account.set(failed.len() * bytes_of_set)?;
@@ -111,7 +178,7 @@ struct Order<'a> {
     /// The number of operations in all chains.
     number: usize,
     /// Which operations come behind which.
-    behind: Graph,
+    behind: &'a Graph,
     /// By operation, how many that come before it are not placed.
     missing: Vec<u32>,
     /// By write, how many operations read it.
@@ -127,38 +194,23 @@ struct Order<'a> {
 }
 
 impl<'a> Order<'a> {
-    fn new(accesses: &'a Accesses, constraints: &[Constraint], is_exclusive: bool) -> Order<'a> {
+    fn new(accesses: &'a Accesses, behind: &'a Graph, is_exclusive: bool) -> Order<'a> {
         let number = accesses.number();
         let mut chains = accesses.sessions.clone();
-        let mut edges = Edges::new(number as usize);
         let mut readers = vec![0; accesses.number_of_writes()];
         let mut waiting = vec![0; accesses.keys];
         for operation in 0..number {
             if !accesses.is_known(operation) && !accesses.writes(operation).is_empty() {
                 chains.push(vec![operation]);
             }
-            let previous = accesses.previous[operation as usize];
-            if previous != NONE {
-                edges.add(previous, operation, Dependency::Process);
-            }
             for read in accesses.reads(operation) {
                 if read.writer == INITIAL {
                     waiting[read.key as usize] += 1;
-                    continue;
-                }
-                edges.add(read.writer, operation, Dependency::WriteRead);
-                if let Some(write) = accesses.write(read.writer, read.key) {
+                } else if let Some(write) = accesses.write(read.writer, read.key) {
                     readers[write] += 1;
                 }
             }
         }
-        for constraint in constraints {
-            edges.add(constraint.before, constraint.after, Dependency::WriteWrite);
-        }
-        for &(earlier, later) in &accesses.in_real_time {
-            edges.add(earlier, later, Dependency::Realtime);
-        }
-        let behind = edges.into_graph();
         let (mut missing, mut chain_of) = (vec![0; number as usize], vec![NONE; number as usize]);
         for operation in 0..number {
             behind.edges_of(operation).iter().for_each(|edge| missing[edge.to as usize] += 1);
@@ -180,18 +232,6 @@ impl<'a> Order<'a> {
             is_exclusive,
             claimed_by: vec![NONE; accesses.keys],
         }
-    }
-
-    /// The same with what is [`implied`], unless that is a contradiction.
-    fn with_implied(
-        accesses: &'a Accesses,
-        constraints: &[Constraint],
-        is_exclusive: bool,
-        meter: &Meter<'_>,
-    ) -> Result<Option<Order<'a>>, Exhausted> {
-        let known = Order::new(accesses, constraints, is_exclusive).behind;
-        let implied = implied::constraints(accesses, &known, is_exclusive, meter)?;
-        Ok(implied.map(|implied| Order::new(accesses, &[constraints, &implied].concat(), is_exclusive)))
     }
 
     /// The next operation of a chain, if it can be placed now. Keys that are `open` can be written although their values have still to be read.
@@ -340,17 +380,19 @@ mod tests {
     use crate::budget::Budget;
     use crate::transactions::accesses::Read;
 
-    /// A few transactions that read what any earlier one wrote.
+    /// Returns a few transactions, each of which reads one of the last versions of some keys.
     fn transactions(rng: &mut Rng) -> Accesses {
-        let (number, keys) = (rng.random_range(3..10), rng.random_range(1..4));
+        let (number, keys) = (rng.random_range(3..16), rng.random_range(1..6));
+        let (staleness, reading) = (rng.random_range(1..5), rng.random_range(0.1..0.5));
         let sessions = if rng.random() { number } else { 3 };
         let mut accesses = Accesses::new(sessions as usize, keys as usize);
         let mut writers = vec![vec![INITIAL]; keys as usize];
         for transaction in 0..number {
             let is_known = rng.random_bool(0.8);
             let read = |key: u32| {
-                let writer = *writers[key as usize].choose(rng)?;
-                (is_known && rng.random_bool(0.4)).then_some(Read { key, writer })
+                let versions = &writers[key as usize];
+ let writer = *versions[versions.len().saturating_sub(staleness)..].choose(rng)?;
+                (is_known && rng.random_bool(reading)).then_some(Read { key, writer })
             };
             let reads: Vec<Read> = (0..keys).filter_map(read).collect();
             let writes: Vec<u32> = (0..keys).filter(|_| rng.random()).collect();
@@ -360,28 +402,44 @@ mod tests {
         accesses
     }
 
-    /// The search by itself is compared with all orders in `tests/checker/transactions/deciders.rs`. Histories of that size hardly get further.
+    /// `tests/checker/transactions/deciders.rs` compares the greedy search with brute force. Its histories are too small to reach the solver.
     #[test]
-    fn what_is_implied_changes_no_answer_and_gives_most_of_those_without_an_order() {
+    fn the_solver_agrees_with_the_exhaustive_search() {
         let meter = Meter::new(Budget::unlimited());
-        let (mut with_order, mut refuted, mut left_to_search) = (0, 0, 0);
-        for number in 0..10_000 {
-            let whole = transactions(&mut Seed(0x1a).fork_index(number).rng());
+        let mut counts = [0; 2];
+        for number in 0..5_000 {
+            let rng = &mut Seed(0x1a).fork_index(number).rng();
+            let whole = transactions(rng);
             let split = whole.split();
             for (accesses, is_exclusive) in [(&whole, false), (&split, false), (&split, true)] {
-                let ends: Vec<u64> = (0..u64::from(accesses.number())).collect();
-                let exists = |order| search(order, &ends, usize::MAX, &meter).unwrap();
-                let expected = exists(Order::new(accesses, &[], is_exclusive));
-                let found = Order::with_implied(accesses, &[], is_exclusive, &meter).unwrap().map(exists);
-                assert_eq!(found.unwrap_or(false), expected, "{number}, {is_exclusive}: {accesses:?}");
-                match found {
-                    Some(true) => with_order += 1,
-                    Some(false) => left_to_search += 1,
-                    None => refuted += 1,
+                let ends: Vec<u64> = (0..accesses.number()).map(|_| rng.random()).collect();
+                let known = precedence(accesses, &[]);
+                let expected = search(Order::new(accesses, &known, is_exclusive), &ends, usize::MAX, &meter).unwrap();
+                let found = polygraph::solve(accesses, pairs(&known), &ends, is_exclusive, &meter).unwrap();
+                assert_eq!(found.is_some(), expected.is_some(), "{number}, {is_exclusive}: {accesses:?}");
+                counts[usize::from(found.is_some())] += 1;
+                for order in found.iter().chain(&expected) {
+                    assert_eq!(verify(accesses, &known, is_exclusive, order), Ok(()), "{number}");
                 }
             }
         }
-        assert!(with_order > 5_000 && refuted > 2_000, "{with_order}, {refuted}");
-        assert!(left_to_search * 20 < refuted, "{left_to_search}, {refuted}");
+        assert!(counts.iter().all(|count| *count > 1_500), "{counts:?}");
+    }
+
+    #[test]
+    fn the_replay_rejects_a_wrong_order() {
+        // Two sessions write key 0, and the second one then reads its own write.
+        let mut whole = Accesses::new(2, 1);
+        whole.push(0, true, &[], &[0]);
+        whole.push(1, true, &[], &[0]);
+        whole.push(1, true, &[Read { key: 0, writer: 1 }], &[]);
+        let split = whole.split();
+        let replay = |order: &[u32]| verify(&split, &precedence(&split, &[]), true, order);
+        assert_eq!(replay(&[0, 1, 2, 3, 4, 5]), Ok(()));
+        assert_eq!(replay(&[0, 1, 2, 3, 4, 5, 5]), Err("no operation twice"));
+        assert_eq!(replay(&[2, 3, 0, 1, 4, 5]), Err("reads return the last write"));
+        assert_eq!(replay(&[0, 2, 1, 3, 4, 5]), Err("writers do not overlap"));
+        assert_eq!(replay(&[0, 1, 2, 3, 4]), Err("no operation is missing"));
+        assert_eq!(replay(&[0, 1, 2, 3, 5, 4]), Err("known edges hold"));
     }
 }

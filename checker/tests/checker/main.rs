@@ -11,6 +11,7 @@ mod minimal;
 mod nodes;
 mod online;
 mod registers;
+mod replay;
 mod specifications;
 mod statistics;
 mod support;

@@ -6,6 +6,9 @@
 //! - Sequential: Lamport, "How to make a multiprocessor computer that correctly executes multiprocess programs", 1979.
 //! - Which of them includes which: Viotti and Vukolić, "Consistency in non-transactional distributed storage systems", ACM Computing Surveys 2016.
 //!
+//! Every guarantee also requires that each value read was written, and that session order and reads-from have no cycle: visibility is
+//! acyclic in the definitions of Terry et al. and of Viotti and Vukolić. In particular, no process reads its own later write.
+//!
 //! A read shows one value, and no replica says where it comes from. So two guarantees show only together with another one, and include it here: a
 //! session whose reads are monotonic shows whether writes are, and a read of an own earlier value is a violation if own writes keep their order.
 

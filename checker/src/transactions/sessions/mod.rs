@@ -95,6 +95,12 @@ fn contradiction_of(
     accesses: &Accesses,
     meter: &Meter<'_>,
 ) -> Result<Option<Contradiction>, Exhausted> {
+    // No guarantee lets a read depend on a write that is issued only after it. The causal ones find such a cycle by themselves.
+    if !guarantee.implies(Guarantee::Causal)
+        && let Some(cycle) = contradiction::find(accesses, seen::Kept::ALL, &[], Orders::One, meter)?
+    {
+        return Ok(Some(cycle));
+    }
     let kept = guarantee.kept();
     let constraints = seen::constraints(accesses, kept, meter)?;
     let orders = if guarantee == Guarantee::CausalConvergence { Orders::One } else { Orders::OnePerSession };
@@ -108,7 +114,7 @@ fn has_sequence(
     meter: &Meter<'_>,
 ) -> Result<Option<Evidence>, Exhausted> {
     let constraints = seen::constraints(accesses, seen::Kept::ALL, meter)?;
-    let exists = sequence::exists(accesses, &constraints, &calls.ends(), false, usize::MAX, meter)?;
+    let exists = sequence::exists(accesses, &constraints, &calls.ends(), false, sequence::Effort::Complete, meter)?;
     let what =
         "no order of all operations, with those of each process in their order, explains what was read";
     Ok((!exists).then(|| Evidence::Broken { what: what.to_owned(), events: Vec::new() }))

@@ -97,7 +97,14 @@ fn the_weakest_guarantees_that_are_violated_are_found_and_the_strongest_that_hol
         ("1wx1 1wy1 0ry1 0rx", "monotonic-writes", "read-your-writes writes-follow-reads"),
         // A write that shows without what its process had read.
         ("1wx1 2rx1 2wy1 0ry1 0rx", "writes-follow-reads", "pram"),
-        ("0rx1 0wy1 1ry1 1wx1", "writes-follow-reads", "pram"),
+        // A read from the future, directly or through another process.
+        ("0rx1 0wx1", "monotonic-reads read-your-writes", ""),
+        ("0rx1 0wx1?", "monotonic-reads read-your-writes", ""),
+        ("0rx2 0wx1 1cx12", "monotonic-reads read-your-writes", ""),
+        ("0rx1 0wy1 1ry1 1wx1", "monotonic-reads read-your-writes", ""),
+        // A cas of unknown outcome may take effect late, but not early.
+        ("0cx12? 0wx1 1rx2", "", "sequential"),
+        ("0wx1 0wx2 0cx13? 1rx3", "read-your-writes", "monotonic-writes writes-follow-reads"),
         // No single guarantee is violated.
         ("1wx2 0wx1 0rx2 0rx1", "pram", "monotonic-writes read-your-writes writes-follow-reads"),
         ("0wx1 2rx1 2wx2 2rx1", "causal", "pram writes-follow-reads"),
@@ -328,8 +335,21 @@ impl Oracle<'_> {
         self.ops[op].read.is_none() || order.iter().rev().find(is_seen).copied() == self.source[op]
     }
 
+    /// Returns whether the operations can be issued so that every read comes after the write that it returns.
+    fn is_acyclic(&self) -> bool {
+        let (ops, mut issued): (_, Set) = (self.ops, 0);
+        for op in (0..ops.len()).cycle().take(ops.len() * ops.len()) {
+            let earlier = (0..op).filter(|other| ops[*other].is_known && ops[*other].process == ops[op].process);
+            if earlier.chain(self.source[op]).all(|other| issued >> other & 1 == 1) {
+                issued |= 1 << op;
+            }
+        }
+        issued.count_ones() as usize == ops.len()
+    }
+
     fn holds(&self, guarantee: Guarantee) -> bool {
         match guarantee {
+            _ if !self.is_acyclic() => false,
             Guarantee::Sequential => is_sequential(self.ops, &self.source, 0, &mut Vec::new()),
             Guarantee::CausalConvergence => self.is_explained(&mut Vec::new(), &|_| true),
             _ => {
@@ -386,10 +406,11 @@ fn random(rng: &mut Rng) -> Vec<Op> {
             ops[op].read = ops[sources[rng.random_range(0..limit)]].written.clone();
         }
     }
-    // The outcome of a write is known, or another operation shows it.
+    // A write, or a cas that is last in its process, may have an unknown outcome if a read shows that it took effect.
     for op in 0..ops.len() {
-        let is_read = ops.iter().any(|other| other.key == ops[op].key && other.read == ops[op].written);
-        if ops[op].read.is_none() && is_read && rng.random_bool(0.2) {
+        let shows = |other: &Op| other.key == ops[op].key && other.read == ops[op].written && other.written.is_none();
+        let is_last = ops[op + 1..].iter().all(|other| other.process != ops[op].process);
+        if (ops[op].read.is_none() || is_last) && ops.iter().any(shows) && rng.random_bool(0.3) {
             ops[op].is_known = false;
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use labrys_checker::transactions::{Assumption, DataModel};
 use labrys_checker::verdict::Validity;
 use labrys_checker::{Budget, CheckConfig, Isolation, check};
-use labrys_history::{Draft, EventKind, History, Value};
+use labrys_history::{Draft, Event, EventKind, History, Value};
 use labrys_seed::{Rng, Seed};
 use rand::Rng as _;
 
@@ -237,4 +237,33 @@ fn long_histories_with_large_components_are_checked_to_the_end() {
     assert_eq!(verdict.validity, Validity::Invalid);
     let found = anomalies(&verdict.checks[0]);
     assert!(found.contains("lost-update") && !found.contains("G1c"), "{found:?}");
+}
+
+/// Returns `history` with its sessions one after another, as in the formats that record no times.
+fn without_times(history: History) -> History {
+    let mut events = history.into_events();
+    events.sort_by_key(|event| event.process.to_string());
+    let renumbered = (0..).zip(events).map(|(index, event)| Event { index, time_ns: index, ..event });
+    History::new(renumbered.collect()).expect("a valid history")
+}
+
+/// Blind writes to many keys leave the commit order wide open. A backtracking search exceeds the memory limit on these.
+#[test]
+fn snapshot_isolation_is_decided_for_many_sessions_without_times() {
+    let mut not_serializable = 0;
+    for (number, (clients, keys)) in (0..).zip([(20, 5_000), (20, 500), (50, 3_000), (30, 10_000)]) {
+        let size = Size { transactions: 2_000, clients, keys, steps: 20, unknown_per_mille: 0 };
+        let mut rng = Seed(0x153).fork_index(number).rng();
+        let history = without_times(run(Store::Snapshot, DataModel::RwRegister, size, &mut rng));
+        let validity = |asked| {
+            let isolation = Isolation { level: level(asked), ..Isolation::of(DataModel::RwRegister) };
+            let budget = Budget::unlimited().with_memory_limit_bytes(2 * MEMORY_LIMIT_BYTES);
+            check(&history, &CheckConfig::default().with(isolation).within(budget)).unwrap().validity
+        };
+        assert_eq!(validity("strong-session-snapshot-isolation"), Validity::Valid, "{size:?}");
+        let serializable = validity("strong-session-serializable");
+        assert_ne!(serializable, Validity::Unknown, "{size:?}");
+        not_serializable += u32::from(serializable == Validity::Invalid);
+    }
+    assert!(not_serializable > 0);
 }

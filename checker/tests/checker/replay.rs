@@ -1,0 +1,88 @@
+//! A wrong hint of a model must not cause a false `valid`: every linearization is replayed with `step` alone.
+
+use labrys_checker::linearizable::{Algorithm, Decision, Interval, decide};
+use labrys_checker::models::{Register, RegisterCall};
+use labrys_checker::verdict::Validity;
+use labrys_checker::{Class, Context, Linearizable, Meaning, Model, ModelError, Role};
+use labrys_history::{Operation, Value};
+
+use crate::support::mini;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Lie {
+    /// Writes do not change the state.
+    WritesArePure,
+    /// The register starts at 7.
+    InitialValue,
+}
+
+/// A register that starts at 0, with one false hint.
+struct Liar(Register, Lie);
+
+impl Model for Liar {
+    type State = <Register as Model>::State;
+    type Call = RegisterCall;
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn init(&self) -> Self::State {
+        self.0.init()
+    }
+
+    fn meaning(&self, operation: &Operation<'_>) -> Result<Meaning<RegisterCall>, ModelError> {
+        self.0.meaning(operation)
+    }
+
+    fn step(&self, state: &Self::State, call: &RegisterCall) -> Option<Self::State> {
+        self.0.step(state, call)
+    }
+
+    fn refusal(&self, state: &Self::State, call: &RegisterCall) -> String {
+        self.0.refusal(state, call)
+    }
+
+    fn is_pure(&self, call: &RegisterCall) -> bool {
+        self.1 == Lie::WritesArePure || self.0.is_pure(call)
+    }
+
+    fn class(&self) -> Option<Class> {
+        (self.1 == Lie::InitialValue).then_some(Class::Register { initial: Value::Int(7) })
+    }
+
+    fn role<'c>(&'c self, call: &'c RegisterCall) -> Option<Role<'c>> {
+        self.0.role(call)
+    }
+
+    fn describe_call(&self, call: &RegisterCall) -> String {
+        self.0.describe_call(call)
+    }
+
+    fn describe_state(&self, state: &Self::State) -> String {
+        self.0.describe_state(state)
+    }
+}
+
+#[test]
+fn a_false_hint_gives_unknown_with_a_bug_report() {
+    let stale = "0 inv w1; 0 ok; 0 inv r; 0 ok 0";
+    for (lie, algorithm, text) in [
+        (Lie::InitialValue, Algorithm::Auto, "0 inv r; 0 ok 7; 0 inv w1; 0 ok"),
+        (Lie::WritesArePure, Algorithm::DepthFirst, stale),
+        (Lie::WritesArePure, Algorithm::BreadthFirst, stale),
+    ] {
+        let liar = || Liar(Register::new(Value::Int(0)), lie);
+        let (history, context) = (mini::history(text), Context { algorithm, ..Context::default() });
+        let operations = history.operations();
+        let verdict = Linearizable::new(liar()).check_operations(&operations, &context).unwrap();
+        assert_eq!(verdict.validity, Validity::Unknown, "{lie:?}, {algorithm:?}: {verdict:#?}");
+        assert!(verdict.reason.contains("bug in the checker"), "{verdict:#?}");
+        assert!(verdict.reason.contains("is illegal in the linearization"), "{verdict:#?}");
+
+        let interval = |operation| Interval::of(&liar(), operation).unwrap();
+        let intervals: Vec<_> = operations.iter().filter_map(interval).collect();
+        let decision = decide(&liar(), &intervals, &context);
+        assert!(matches!(decision, Decision::Unknown(_)), "{lie:?}, {algorithm:?}: {decision:?}");
+    }
+}
