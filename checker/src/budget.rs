@@ -1,24 +1,24 @@
-//! [`Budget`]: how long a check may take and how much memory it may hold, with a clock that is handed in.
+//! Time and memory limits for a check, with an injected clock.
 //!
-//! Linearizability is NP-complete (Gibbons and Korach, "Testing shared memories", SIAM J. Comput. 1997), so every search
-//! needs limits that hold. The searches ask the [`Meter`] in their inner loops: for the time every thousand or so
-//! configurations, for memory before they take it. What runs out ends as *unknown*, never as valid.
+//! Checking linearizability is NP-complete (Gibbons and Korach, "Testing shared memories", SIAM J. Comput. 1997), so
+//! every search needs limits. Searches poll the [`Meter`] for time about every thousand configurations, and for memory
+//! before they allocate. An exhausted budget gives the verdict *unknown*, never *valid*.
 //!
-//! What this is not: an allocator. Bytes are those that the searches count of themselves (memo tables, stacks, interned
-//! states), and the limit is on the sum over all partitions that are searched at the same time.
+//! Memory is self-reported, not measured by an allocator: searches count their memo tables, stacks and interned states.
+//! The limit applies to the sum over all partitions searched concurrently.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// What a check may use.
+/// The limits of a check.
 #[derive(Clone, Copy, Default)]
 pub struct Budget<'a> {
-    /// A clock that says how long ago the check began, and the time on it at which to give up.
+    /// A clock that returns the time since the check began, and the time limit.
     pub time: Option<(&'a (dyn Fn() -> Duration + Sync), Duration)>,
-    /// Bytes that all searches together may hold at one time.
+    /// Maximum memory held by all searches together.
     pub memory_limit_bytes: Option<usize>,
-    /// Set by the caller when it is no longer interested: the check ends as *unknown* soon after.
+    /// Cancellation flag. Once it is set, the check soon ends as *unknown*.
     pub cancelled: Option<&'a AtomicBool>,
 }
 
@@ -33,26 +33,26 @@ impl fmt::Debug for Budget<'_> {
 }
 
 impl<'a> Budget<'a> {
-    /// No limits.
+    /// Returns a budget without limits.
     #[must_use]
     pub fn unlimited() -> Budget<'a> {
         Budget::default()
     }
 
-    /// The same with a limit on the time that `clock` shows.
+    /// Sets the time limit, as measured by `clock`.
     #[must_use]
     pub fn with_time_limit(self, clock: &'a (dyn Fn() -> Duration + Sync), limit: Duration) -> Budget<'a> {
         Budget { time: Some((clock, limit)), ..self }
     }
 
-    /// The same with a limit on the bytes held.
+    /// Sets the memory limit.
     #[must_use]
     pub fn with_memory_limit_bytes(self, limit: usize) -> Budget<'a> {
         Budget { memory_limit_bytes: Some(limit), ..self }
     }
 }
 
-/// Why a search was given up.
+/// The reason why a search stopped without an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exhausted {
     /// The time limit was reached.
@@ -61,9 +61,9 @@ pub enum Exhausted {
     Memory(usize),
     /// The caller cancelled.
     Cancelled,
-    /// Another partition has decided the check already.
+    /// Another partition already decided the check.
     Decided,
-    /// The steps of its turn were used up.
+    /// The step limit was reached.
     Steps,
 }
 
@@ -76,12 +76,12 @@ impl fmt::Display for Exhausted {
             }
             Exhausted::Cancelled => formatter.write_str("the check was cancelled"),
             Exhausted::Decided => formatter.write_str("another partition decided the check"),
-            Exhausted::Steps => formatter.write_str("the steps that it was given were used up"),
+            Exhausted::Steps => formatter.write_str("the step limit was reached"),
         }
     }
 }
 
-/// Measures one check against its budget; shared by the searches of all partitions.
+/// Tracks one check against its budget. Shared by the searches of all partitions.
 #[derive(Debug)]
 pub struct Meter<'a> {
     budget: Budget<'a>,
@@ -93,7 +93,7 @@ impl<'a> Meter<'a> {
         Meter { budget, held_bytes: AtomicUsize::new(0) }
     }
 
-    /// Whether time is left and nobody cancelled.
+    /// Fails if the time is up or the check was cancelled.
     pub fn check_time(&self) -> Result<(), Exhausted> {
         self.check_time_at(self.elapsed())
     }
@@ -108,7 +108,6 @@ impl<'a> Meter<'a> {
         }
     }
 
-    /// What the clock says, if there is one.
     fn elapsed(&self) -> Option<Duration> {
         self.budget.time.map(|(clock, _)| clock())
     }
@@ -117,7 +116,7 @@ impl<'a> Meter<'a> {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether `more` bytes could be taken for a moment, without taking them.
+    /// Fails if allocating `more_bytes` would exceed the limit. Reserves nothing.
     pub fn check_memory(&self, more_bytes: usize) -> Result<(), Exhausted> {
         match self.budget.memory_limit_bytes {
             Some(limit) if self.held_bytes.load(Ordering::Relaxed).saturating_add(more_bytes) > limit => {
@@ -128,7 +127,7 @@ impl<'a> Meter<'a> {
     }
 }
 
-/// Looks at the clock each time that so much work was done, so that looking costs nothing and no piece of work is long.
+/// Amortizes clock reads: checks the time limit once per fixed amount of work.
 #[derive(Debug)]
 pub struct Pace<'m> {
     meter: &'m Meter<'m>,
@@ -136,14 +135,14 @@ pub struct Pace<'m> {
 }
 
 impl<'m> Pace<'m> {
-    /// Work between two looks. A unit is what takes some tens of nanoseconds: a step of a small model, a look at one operation.
+    /// A unit takes tens of nanoseconds, such as one step of a small model.
     const UNITS_PER_CHECK: usize = 1 << 12;
 
     pub fn new(meter: &'m Meter<'m>) -> Pace<'m> {
         Pace { meter, units_until_check: 0 }
     }
 
-    /// So much is done now.
+    /// Reports `units` of work, and checks the time limit if that is due.
     #[inline]
     pub fn work(&mut self, units: usize) -> Result<(), Exhausted> {
         match self.units_until_check.checked_sub(units) {
@@ -158,14 +157,14 @@ impl<'m> Pace<'m> {
         }
     }
 
-    /// What it costs to make, compare or forget something of so many bytes, in units.
+    /// Returns the cost in units of creating, comparing or dropping a value of this size.
     pub fn units_of_bytes(bytes: usize) -> usize {
         1 + bytes / 128
     }
 }
 
-/// How far a search goes between two looks at the clock: less where its steps turn out to be slow. Of what a model's states cost
-/// to compare, to hash and to forget nobody can say anything in advance.
+/// An adaptive interval between clock reads, which shrinks when steps are slow. The cost of comparing, hashing and
+/// dropping a model's states is not known in advance.
 #[derive(Clone, Copy, Debug)]
 pub struct Pulse {
     steps: u64,
@@ -173,7 +172,7 @@ pub struct Pulse {
 }
 
 impl Pulse {
-    /// At the beginning, and at most.
+    /// The initial and maximum interval.
     pub const MOST_STEPS: u64 = 1 << 10;
     const SLOW: Duration = Duration::from_millis(16);
     const FAST: Duration = Duration::from_millis(4);
@@ -182,7 +181,7 @@ impl Pulse {
         Pulse { steps: Self::MOST_STEPS, last_check: None }
     }
 
-    /// Looks at the clock; so many steps may be taken until the next look.
+    /// Checks the time limit and returns the number of steps until the next check.
     pub fn check(&mut self, meter: &Meter<'_>) -> Result<u64, Exhausted> {
         let now = meter.elapsed();
         meter.check_time_at(now)?;
@@ -198,13 +197,13 @@ impl Pulse {
         Ok(self.steps)
     }
 
-    /// That time passes which is not the search's: another has its turn.
+    /// Excludes the time until the next check from the measurement, because another search runs meanwhile.
     pub fn pause(&mut self) {
         self.last_check = None;
     }
 }
 
-/// The bytes that one search holds of the meter's; given back when it is dropped.
+/// One search's share of the meter's memory. Released on drop.
 pub struct Account<'m> {
     meter: &'m Meter<'m>,
     is_wanted: &'m dyn Fn() -> bool,
@@ -217,7 +216,7 @@ impl<'m> Account<'m> {
         Account::while_wanted(meter, &|| true)
     }
 
-    /// The same for a search that ends when its answer is not wanted any more.
+    /// Opens an account whose [`Account::set`] also fails once `is_wanted` returns `false`.
     pub fn while_wanted(meter: &'m Meter<'m>, is_wanted: &'m dyn Fn() -> bool) -> Account<'m> {
         Account { meter, is_wanted, held_bytes: 0, peak_bytes: 0 }
     }
@@ -226,7 +225,7 @@ impl<'m> Account<'m> {
         self.meter
     }
 
-    /// Now `bytes` are held in all.
+    /// Sets the total held by this account, and fails if the limit is exceeded.
     pub fn set(&mut self, bytes: usize) -> Result<(), Exhausted> {
         if bytes >= self.held_bytes {
             self.meter.held_bytes.fetch_add(bytes - self.held_bytes, Ordering::Relaxed);
@@ -285,6 +284,6 @@ mod tests {
         assert_eq!(after(1_000), Err(Exhausted::Time(Duration::from_secs(1))));
         pulse.pause();
         now_ms.store(900, Ordering::Relaxed);
-        assert_eq!(pulse.check(&meter), Ok(512), "what others took does not count");
+        assert_eq!(pulse.check(&meter), Ok(512), "time spent paused does not count");
     }
 }

@@ -1,97 +1,98 @@
-//! [`Class`] and [`Role`]: how a model says that its object is of a kind for which there is more than a search.
+//! Lets a model declare that it is a well-known data type, which enables specialized algorithms.
 //!
-//! For some objects, and histories in which every value is inserted or written once, linearizability is decided in polynomial
-//! time; and of some it is known which operations a counterexample can do without ([`crate::Removal`]). A model that is such an object
-//! names its class ([`crate::Model::class`]) and the role of each call
-//! ([`crate::Model::role`]); whether a history is of the kind that the algorithm needs is the algorithm's question. A statement
-//! that is false makes verdicts false, so a model that makes one is tested against brute force.
+//! For some types, linearizability is decidable in polynomial time if every value is inserted or written once. For some
+//! it is also known which operations can be dropped from a counterexample ([`crate::Removal`]). A model declares its
+//! type with [`crate::Model::class`] and the meaning of each call with [`crate::Model::role`]. Each algorithm tests its
+//! own preconditions on the history.
+//!
+//! A wrong declaration can cause a false `invalid`, so test such a model against brute force. It cannot cause a false
+//! `valid`: linearizations are replayed with [`crate::Model::step`].
 
 use labrys_history::Value;
 
-/// A kind of object.
+/// A well-known data type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// Holds one value, to which something can be appended.
+    /// A register, optionally with appends.
     Register {
-        /// What it holds before the first operation.
+        /// The initial value.
         initial: Value,
     },
-    /// First in, first out; empty before the first operation.
+    /// A FIFO queue, initially empty.
     Queue,
-    /// Last in, first out; empty before the first operation.
+    /// A stack, initially empty.
     Stack,
-    /// A removal gets any value that is in it; empty before the first operation.
+    /// A multiset from which a removal returns any element; initially empty.
     Bag,
-    /// A removal gets the least value that is in it, in the order of [`Value`]; empty before the first operation.
+    /// A queue from which a removal returns the least element in the order of [`Value`]; initially empty.
     PriorityQueue,
-    /// Every value is in it or not; empty before the first operation.
+    /// A set, initially empty.
     Set,
-    /// A number that is added to; 0 before the first operation.
+    /// A counter, initially 0.
     Counter,
-    /// Records at offsets 0, 1, 2, …; empty before the first operation.
+    /// A log with records at offsets 0, 1, 2, …; initially empty.
     Log,
-    /// Something that is acquired and released: a mutex, or a semaphore with its permits. No polynomial algorithm decides it.
+    /// A mutex or a semaphore. It has no polynomial algorithm.
     Lock {
-        /// Whether one permit is taken before the first operation.
+        /// Whether one permit is held initially.
         is_held: bool,
     },
 }
 
-/// What a call does to an object of a class.
+/// The meaning of a call for its model's [`Class`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role<'c> {
-    /// Register: it held this.
+    /// Register: a read that returned this value.
     Read(&'c Value),
-    /// Register: it holds this from then on.
+    /// Register: a write of this value.
     Write(&'c Value),
-    /// Register: it held `expected` and holds `new` from then on.
+    /// Register: a successful compare-and-set.
     CompareAndSet {
-        /// What it held.
+        /// The value before.
         expected: &'c Value,
-        /// What it holds then.
+        /// The value after.
         new: &'c Value,
     },
-    /// Register: it held something else than this.
+    /// Register: a failed compare-and-set that expected this value.
     CompareUnequal(&'c Value),
-    /// Register: this is at the end of what it held: a text behind a text, any value as the last element of a vector. If it held nil, it
-    /// holds the text from then on, or a vector of that value.
+    /// Register: appends a string to a string, or an element to a vector. Nil counts as empty.
     Append(&'c Value),
-    /// Queue, stack, bag, priority queue, set: this is in it from then on (once more; in a set, once).
+    /// Queue, stack, bag, priority queue or set: inserts this value.
     Insert(&'c Value),
-    /// Queue, stack, bag, priority queue: this came out of it. Set: this was in it or not, and is not from then on.
+    /// Queue, stack, bag or priority queue: a removal that returned this value. Set: removes it if present.
     Remove(&'c Value),
-    /// Queue, stack, bag, priority queue: something came out of it, and nobody knows what; of an empty one nothing does. Only
-    /// crashed operations have this role.
+    /// Queue, stack, bag or priority queue: a crashed removal with an unknown result. It has no effect on an empty
+    /// container.
     RemoveAny,
-    /// Queue, stack, bag, priority queue: nothing was in it.
+    /// Queue, stack, bag or priority queue: found the container empty.
     Empty,
-    /// Set: whether this was in it.
+    /// Set: a membership test and its result.
     Contains(&'c Value, bool),
-    /// Set: exactly these were in it.
+    /// Set: a read of all elements, sorted.
     Members(&'c [Value]),
-    /// Counter: so much more from then on.
+    /// Counter: adds this amount.
     Add(i64),
-    /// Counter: it was this.
+    /// Counter: a read that returned this value.
     Total(i64),
-    /// Counter: so much more from then on, and this was it then.
+    /// Counter: adds the first amount and returns the second, the new value.
     AddAndTotal(i64, i64),
-    /// Log: this is its last record from then on, at this offset or one that nobody was told.
+    /// Log: appends this record, at this offset if it is known.
     Send(&'c Value, Option<u64>),
-    /// Log: from this offset on there were these records, with their offsets; whether there were no more behind them. If these are none, there were
-    /// none.
+    /// Log: a read from an offset, the records it returned with their offsets, and whether it reached the end of the
+    /// log. An empty result always means the end.
     Poll(u64, &'c [(u64, Value)], bool),
-    /// Lock: so many permits are taken, until as many are given back at once; by the same client, if one stands here.
+    /// Lock: acquires this many permits, which are later released together; by the same owner, if one is given.
     Acquire(u64, Option<&'c Value>),
-    /// Lock: so many permits are given back; by the client that took them, if one stands here.
+    /// Lock: releases this many permits; as the given owner, if any.
     Release(u64, Option<&'c Value>),
-    /// Lock: too much was held.
+    /// Lock: an acquire that failed because too few permits were free.
     Denied,
-    /// Lock: something was free, or not held by the caller.
+    /// Lock: observed that the lock was free or not held by the caller.
     Unheld,
 }
 
 impl Role<'_> {
-    /// Whether a call with this role leaves every state in which it is legal as it is.
+    /// Returns whether a call with this role never changes the state.
     #[must_use]
     pub fn is_pure(self) -> bool {
         match self {

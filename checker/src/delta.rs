@@ -1,9 +1,11 @@
-//! Delta debugging: a small subset of a list with which something still happens (*ddmin* of Zeller and Hildebrandt, *Simplifying and
-//! Isolating Failure-Inducing Input*, TSE 2002, section 3).
+//! Delta debugging: *ddmin* from Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", TSE 2002,
+//! section 3.
 
-/// A subset of `items`, in order, for which `holds`, and of which (if `holds` is a function, and never gave up) no single item can be
-/// left out: 1-minimal. `holds` is asked O(n²) times at most, O(log n) if a single item is enough; `None` from it ends the search with
-/// the smallest subset so far. `holds(items)` itself is taken for granted.
+/// Returns a subsequence of `items` that satisfies `holds`, which is assumed to be true of `items` itself.
+///
+/// If `holds` is deterministic, the result is 1-minimal: no single item can be removed. If `holds` returns `None`, the
+/// search stops with the smallest subsequence so far. Calls `holds` O(n²) times at worst, and O(log n) times if one
+/// item suffices.
 pub fn minimise<T: Clone>(items: &[T], holds: &mut dyn FnMut(&[T]) -> Option<bool>) -> Vec<T> {
     let mut best = items.to_vec();
     match holds(&[]) {
@@ -20,7 +22,7 @@ pub fn minimise<T: Clone>(items: &[T], holds: &mut dyn FnMut(&[T]) -> Option<boo
             let end = best.len().min(start + length);
             [&best[..*start], &best[end..]].concat()
         });
-        // Of two halves, each is the other's complement.
+        // With two parts, the complements are the same as the subsets.
         let candidates: Vec<Vec<T>> =
             if parts == 2 { subsets.collect() } else { subsets.chain(complements).collect() };
         let mut smaller = None;
@@ -60,7 +62,7 @@ mod tests {
                 Some(needed.iter().all(|item| subset.contains(item)))
             });
             assert_eq!(found, needed);
-            assert!(asked <= 40 * 40, "{asked} questions");
+            assert!(asked <= 40 * 40, "{asked} calls");
         }
     }
 
@@ -73,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_must_end_gives_the_smallest_so_far() {
+    fn an_interrupted_search_returns_the_smallest_subset_so_far() {
         let items: Vec<u32> = (0..16).collect();
         let mut left = 3;
         let found = minimise(&items, &mut |subset| {

@@ -1,13 +1,14 @@
-//! [`minimal`]: a small part of a history that cannot be linearized, and whose violation is one of the whole.
+//! Reduces a non-linearizable partition to a minimal counterexample.
 //!
-//! Everything behind the shortest prefix that cannot be linearized is dropped: linearizability is closed under prefixes. Then
-//! operations are left out as far as the model says that it makes no violation where there was none ([`Removal`]), and as long as what is
-//! left cannot be linearized, in the manner of delta debugging (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing
-//! input", IEEE Trans. Softw. Eng. 28(2), 2002): first a guess, the operations that completed last before the prefix ends and what they
-//! need; then parts of it, halved down to single operations, until none can be left out any more.
+//! Everything after the shortest non-linearizable prefix is dropped, because linearizability is prefix-closed. Further
+//! operations are dropped as long as [`Removal`] allows it and the rest is still non-linearizable, in the manner of
+//! delta debugging (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", IEEE Trans. Softw. Eng.
+//! 28(2), 2002). The first guess keeps the last operations to complete and their dependencies. Then chunks of halving
+//! size are removed, down to single operations.
 //!
-//! What is left is decided by the polynomial algorithm of its class, or by the general search for as long as that takes few
-//! steps. A part of which nobody can say whether it is linearizable is not taken. Beyond [`OPERATIONS_LIMIT`], or when the budget is used up, there is none.
+//! Each candidate is decided by a polynomial algorithm or by a short general search, and rejected if that is
+//! inconclusive. There is no counterexample if the prefix exceeds [`OPERATIONS_LIMIT`], or if too much is left when the
+//! budget runs out.
 
 use std::cell::Cell;
 
@@ -22,22 +23,21 @@ use crate::removal::Removal;
 use crate::sort::sort_by_numbers;
 use crate::verdict::{MinimalHistory, MinimalOperation};
 
-/// Prefixes shorter than this are reduced as they are.
+/// Shorter prefixes skip [`with_fewer_pure`].
 const FEW: usize = 1_000;
 const OPERATIONS_LIMIT: usize = 300_000;
-/// What is longer than this when the budget is used up, explains nothing.
+/// A longer counterexample is not reported.
 const MINIMAL_LIMIT: usize = 200;
-/// Operations of the first guess, and by how much it grows.
+/// Size of the first guess, and its growth factor.
 const GUESS: usize = 8;
 const GROWTH: usize = 4;
-/// Parts that are decided, each operation in one counting: so many operations in all, and for each operation of the prefix so many more. One that
-/// observed much counts as many.
+/// Work limit, as the total weight of all candidates checked: a constant, and a multiple of the prefix's weight.
 const DECIDED_OPERATIONS: (usize, usize) = (100_000, 50);
-/// Operations count one more for so many bytes or elements that they observed.
+/// An operation weighs one more for each multiple of this many bytes or elements that it observed.
 const OBSERVED_PER_OPERATION: usize = 8;
 const STEPS: u64 = 50_000;
 
-/// A minimal counterexample within the prefix that ends at `ending`.
+/// Returns a minimal counterexample within the prefix that ends at `ending`, or the reason why there is none.
 pub(crate) fn minimal(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
@@ -88,8 +88,8 @@ fn operation(model: Erased<'_>, interval: &Interval<Call>) -> MinimalOperation {
     }
 }
 
-/// The operations of the prefix, in order of invocation. Those in flight at its end may be left out, and are not in it if they
-/// change nothing.
+/// Returns the operations of the prefix, sorted by invocation. Those in flight at its end become incomplete, or are
+/// dropped if they are pure.
 fn prefix(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
@@ -97,17 +97,17 @@ fn prefix(
     account: &mut Account<'_>,
 ) -> Result<Vec<Interval<Call>>, String> {
     let is_required =
-        |interval: &Interval<Call>| interval.operation == ending.operation || ending.is_behind(interval);
+        |interval: &Interval<Call>| interval.operation == ending.operation || ending.completes_within(interval);
     let is_inside = |interval: &&Interval<Call>| {
         ending.has(interval) && (is_required(interval) || !model.is_pure(&interval.call))
     };
     let operations = intervals.iter().filter(is_inside).count();
     if operations > OPERATIONS_LIMIT {
         return Err(format!(
-            "the prefix has {operations} operations, and no more than {OPERATIONS_LIMIT} are looked through"
+            "the prefix has {operations} operations, but the limit is {OPERATIONS_LIMIT}"
         ));
     }
-    // The prefix, and parts of it.
+    // For the prefix and one candidate.
     account.set(2 * operations * size_of::<Interval<Call>>()).map_err(|why| why.to_string())?;
     let mut prefix: Vec<Interval<Call>> = intervals.iter().filter(is_inside).cloned().collect();
     for interval in &mut prefix {
@@ -119,8 +119,8 @@ fn prefix(
     Ok(prefix)
 }
 
-/// The same without the pure calls, if it is a violation without them, or without observations of inequality, of which many
-/// writes have something to say; so that there are fewer bonds. A pure call may go alone, whatever the model.
+/// Drops all pure calls, or else all failed comparisons, if the rest is still a violation. This reduces the number of
+/// bonds. Dropping pure calls is sound for every model.
 fn with_fewer_pure(
     model: Erased<'_>,
     prefix: Vec<Interval<Call>>,
@@ -154,18 +154,18 @@ fn weight(model: Erased<'_>, call: &Call) -> usize {
     1 + observed / OBSERVED_PER_OPERATION
 }
 
-/// What must go with what, as adjacency in both directions.
+/// The bonds of a [`Removal`] as a graph, in both directions.
 pub(crate) struct Bonds {
     removable: Vec<bool>,
-    /// What must go where this goes.
+    /// The operations that must be dropped with each one.
     dependents: Adjacency,
-    /// What must stay where this stays.
+    /// The operations that must be kept with each one.
     needs: Adjacency,
 }
 
 impl Bonds {
     pub(crate) fn of(removal: &Removal, operations: usize) -> Bonds {
-        assert_eq!(removal.removable.len(), operations, "a model speaks of every operation");
+        assert_eq!(removal.removable.len(), operations, "the rules cover every operation");
         Bonds {
             removable: removal.removable.clone(),
             dependents: Adjacency::of(operations, removal.bonds.iter().copied()),
@@ -173,7 +173,7 @@ impl Bonds {
         }
     }
 
-    /// By position, what goes if these do; `None` if something of it must stay.
+    /// Marks the operations that must be dropped with `these`. Returns `None` if one of them is not removable.
     pub(crate) fn removed_with(&self, these: Vec<u32>) -> Option<Vec<bool>> {
         let mut removed = vec![false; self.removable.len()];
         for &position in &these {
@@ -185,7 +185,7 @@ impl Bonds {
     }
 }
 
-/// A graph in compressed rows.
+/// A graph in compressed sparse row form.
 struct Adjacency {
     starts: Vec<u32>,
     targets: Vec<u32>,
@@ -213,7 +213,7 @@ impl Adjacency {
         &self.targets[self.starts[vertex as usize] as usize..self.starts[vertex as usize + 1] as usize]
     }
 
-    /// All that can be reached from `marked`, marked too.
+    /// Marks everything reachable from `stack`.
     fn close(&self, marked: &mut [bool], mut stack: Vec<u32>) {
         while let Some(vertex) = stack.pop() {
             for &target in self.of_vertex(vertex) {
@@ -231,17 +231,18 @@ struct Reduction<'r> {
     prefix: &'r [Interval<Call>],
     bonds: Bonds,
     operations_left: Cell<usize>,
-    /// What it costs to decide whether an operation is legal, by position.
+    /// The cost of checking each operation.
     weights: Vec<usize>,
     steps_left: Cell<u64>,
-    /// Whether everything that was asked was answered.
+    /// Whether every candidate was decided.
     is_exact: Cell<bool>,
-    /// What ran out first.
+    /// The first limit that was reached.
     exhausted: Cell<Option<Exhausted>>,
 }
 
 impl Reduction<'_> {
-    /// Positions, ascending, that cannot be linearized: `blocked`, what completed last before it, and what they need.
+    /// Returns the sorted positions of a non-linearizable subset: `blocked`, the last operations to complete before it,
+    /// and their dependencies.
     fn guess(&self, blocked: u32) -> Vec<u32> {
         let mut by_completion: Vec<u32> = (0..self.prefix.len() as u32).collect();
         by_completion.retain(|&position| self.prefix[position as usize].completed.is_some());
@@ -267,7 +268,7 @@ impl Reduction<'_> {
         (0..self.prefix.len() as u32).collect()
     }
 
-    /// The positions of what is marked, and of all that follows from it.
+    /// Returns the marked positions and everything reachable from them.
     fn closed(&self, mut marked: Vec<bool>, along: &Adjacency) -> Vec<u32> {
         let stack = (0..).zip(&marked).filter(|&(_, &is_marked)| is_marked).map(|(position, _)| position);
         let stack: Vec<u32> = stack.collect();
@@ -275,12 +276,12 @@ impl Reduction<'_> {
         (0..).zip(marked).filter(|&(_, is_marked)| is_marked).map(|(position, _)| position).collect()
     }
 
-    /// What is left of `kept` when nothing can be left out any more.
+    /// Drops operations from `kept` until no more can be dropped.
     fn reduce(&self, mut kept: Vec<u32>) -> Vec<u32> {
         let mut size = kept.len().div_ceil(2);
         loop {
             let before = kept.len();
-            // From the beginning: what is left is late, and near to what cannot be explained.
+            // Drop early operations first, so that those near the violation remain.
             let mut start = 0;
             while start < kept.len() {
                 let end = kept.len().min(start + size);
@@ -300,7 +301,7 @@ impl Reduction<'_> {
         }
     }
 
-    /// What is left of `kept` without those at these places and all that must go with them, if it cannot be linearized.
+    /// Returns `kept` without the operations at `places` and their dependents, if that is still non-linearizable.
     fn without(&self, kept: &[u32], places: std::ops::Range<usize>) -> Option<Vec<u32>> {
         let is_removable = |position: &u32| self.bonds.removable[*position as usize];
         let removable: Vec<u32> = kept[places].iter().copied().filter(is_removable).collect();
@@ -312,39 +313,39 @@ impl Reduction<'_> {
         self.is_violation(&rest).then_some(rest)
     }
 
-    /// Whether it is certain that the operations at these positions cannot be linearized.
+    /// Returns whether the operations at `positions` are certainly non-linearizable.
     fn is_violation(&self, positions: &[u32]) -> bool {
         if positions.is_empty() {
             return false;
         }
         let cost = positions.iter().map(|&position| self.weights[position as usize]).sum();
         let Some(left) = self.operations_left.get().checked_sub(cost) else {
-            return self.is_unknown(None);
+            return self.reject_undecided(None);
         };
         self.operations_left.set(left);
         if let Err(exhausted) = self.meter.check_time() {
-            // Nothing more is tried.
+            // Stop trying further candidates.
             self.operations_left.set(0);
-            return self.is_unknown(Some(exhausted));
+            return self.reject_undecided(Some(exhausted));
         }
         let part: Vec<Interval<Call>> =
             positions.iter().map(|&position| self.prefix[position as usize].clone()).collect();
         match polynomial::decide(self.model, &part, self.meter) {
             Ok(Some(answer)) => answer == Answer::NonLinearizable,
             Ok(None) => self.is_violation_by_search(&part),
-            Err(exhausted) => self.is_unknown(Some(exhausted)),
+            Err(exhausted) => self.reject_undecided(Some(exhausted)),
         }
     }
 
-    /// A part of which nobody can say whether it is linearizable is not taken.
-    fn is_unknown(&self, exhausted: Option<Exhausted>) -> bool {
+    /// Records an undecided candidate, and returns `false` to reject it.
+    fn reject_undecided(&self, exhausted: Option<Exhausted>) -> bool {
         self.is_exact.set(false);
         self.exhausted.set(self.exhausted.get().or(exhausted));
         false
     }
 
     fn is_violation_by_search(&self, part: &[Interval<Call>]) -> bool {
-        // To prepare a search costs as many steps as there are operations.
+        // Preprocessing costs one step for each operation.
         let mut steps = self.steps_left.get().saturating_sub(part.len() as u64);
         let answer = match steps {
             0 => None,

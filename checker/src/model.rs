@@ -118,7 +118,7 @@ pub trait Model: Send + Sync {
     /// Whether `call`, which is refused in `state`, is refused in every state that calls of this history lead to from there, however often
     /// they are repeated: a counter that is only added to was never less than it is. A search then gives up what still needs that
     /// call.
-    fn is_past(&self, state: &Self::State, call: &Self::Call) -> bool {
+    fn is_unreachable(&self, state: &Self::State, call: &Self::Call) -> bool {
         let _ = (state, call);
         false
     }

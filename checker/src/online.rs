@@ -1,17 +1,15 @@
-//! [`Online`]: linearizability while the history grows, event by event, until the first violation.
+//! Checks linearizability incrementally, event by event, until the first violation.
 //!
-//! The breadth-first search of [`crate::linearizable`], fed in the order of the events. It says the same as the search of the whole
-//! history: the first violation is at the same completion.
+//! This runs the breadth-first search of [`crate::linearizable`] on the events as they arrive. It reports the same
+//! completion as the offline check, but no evidence: run the offline check on the history so far for that.
 //!
-//! **When it knows.** What an operation returned is known when it completes, and until then nothing that it may have seen can be
-//! checked. So a completion is checked as soon as all operations invoked before it, on any key, have ended as well. A violation
-//! is therefore told by the slowest operation in flight later than it happens, at most by a client's timeout; an operation that
-//! never ends, with no `info`, holds up everything after it.
+//! **Latency.** An operation's result is unknown until it completes, so a completion is checked once all operations
+//! invoked before it, on any key, have ended. A violation is therefore reported late by at most the duration of the
+//! slowest operation in flight, normally a client's timeout. An operation that never ends, not even with `info`, blocks
+//! everything after it.
 //!
-//! **What it holds.** Events from the oldest open operation on; for each key its configurations, which follow from the
-//! operations in flight; and the crashed operations, which may take effect at any later time. Not the history.
-//!
-//! What it is not: an explanation. The offline check of the history so far has the evidence.
+//! **Memory.** The checker holds the events since the oldest open operation, each key's configurations, and all crashed
+//! operations, which may take effect at any later time. It does not hold the history.
 
 use labrys_history::{Event, EventKind, Operation, OrderBy, Value};
 use rustc_hash::FxHashMap;
@@ -20,38 +18,38 @@ use crate::budget::{Budget, Meter};
 use crate::linearizable::{AnyModel, Resumable};
 use crate::model::ModelError;
 
-/// The first completion that nothing explains.
+/// The first completion that cannot be linearized.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The key.
+    /// The key of its partition.
     pub key: Option<Value>,
     /// The index of the completion, as in [`crate::verdict::NonLinearizable::prefix_end`].
     pub prefix_end: u64,
-    /// The index of the invocation of its operation.
+    /// The index of its invocation.
     pub operation: u64,
 }
 
-/// What is known so far.
+/// The verdict so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// What could be checked is linearizable.
+    /// Everything checked so far is linearizable.
     Fine,
-    /// It is not. Further events are not looked at.
+    /// A violation was found. Further events are ignored.
     Violated(Violation),
-    /// The budget ran out, or more operations are in flight than the search has room for. Further events are not looked at.
+    /// The budget ran out, or too many operations are concurrent. Further events are ignored.
     Unknown(String),
 }
 
-/// An online check, which [`crate::Linearizable::online`] begins.
+/// An incremental check, started by [`crate::Linearizable::online`].
 pub struct Online<'b> {
     model: &'b dyn AnyModel,
     budget: Budget<'b>,
-    /// The invocations of open operations, the oldest first.
+    /// Invocations of the open operations, oldest first.
     open: Vec<Event>,
     parts: Vec<Part<'b>>,
     place_of: FxHashMap<Option<Value>, usize>,
-    /// The places of the parts with completions that are not checked yet: a run of hours has hundreds of thousands of keys, and
-    /// only those in use are looked at.
+    /// Indices of the partitions with unchecked completions. A long run has hundreds of thousands of keys, so only
+    /// these are visited.
     waiting: Vec<usize>,
     status: Status,
 }
@@ -64,7 +62,7 @@ struct Part<'b> {
 }
 
 impl<'b> Online<'b> {
-    /// A check that has seen nothing. The budget's memory is for each judgement by itself.
+    /// The memory limit of `budget` applies to each incremental search separately.
     pub(crate) fn new(model: &'b dyn AnyModel, budget: Budget<'b>) -> Self {
         Online {
             model,
@@ -77,10 +75,10 @@ impl<'b> Online<'b> {
         }
     }
 
-    /// Takes the next event of a history, in order; events of processes other than clients say nothing here.
+    /// Processes the next event. Events of processes other than clients are ignored.
     ///
     /// # Errors
-    /// If an operation means nothing to the model.
+    /// Fails if the model cannot interpret an operation.
     pub fn event(&mut self, event: &Event) -> Result<&Status, ModelError> {
         if event.process.is_client() && self.status == Status::Fine {
             let open = self.open.iter().position(|invocation| invocation.process == event.process);
@@ -95,10 +93,10 @@ impl<'b> Online<'b> {
         Ok(&self.status)
     }
 
-    /// The end of the history: what is open crashed, and everything is checked.
+    /// Ends the history: treats open operations as crashed and checks all remaining completions.
     ///
     /// # Errors
-    /// As [`Online::event`].
+    /// See [`Online::event`].
     pub fn finish(&mut self) -> Result<&Status, ModelError> {
         for invocation in std::mem::take(&mut self.open) {
             self.close(&invocation, None)?;
@@ -124,7 +122,7 @@ impl<'b> Online<'b> {
         Ok(())
     }
 
-    /// Checks all completions before `horizon`: nothing that is not known yet was invoked by then.
+    /// Checks all completions before `horizon`. No open operation may have been invoked before it.
     fn check_operations(&mut self, horizon: u64) {
         let mut first: Option<Violation> = None;
         for place in std::mem::take(&mut self.waiting) {
@@ -148,7 +146,7 @@ impl<'b> Online<'b> {
         }
     }
 
-    /// The operations that are held because something about them is not checked yet; crashed ones stay for ever.
+    /// Returns the number of operations retained. Crashed operations are never released.
     pub fn held_operations(&self) -> usize {
         self.open.len() + self.parts.iter().map(|part| part.search.operations()).sum::<usize>()
     }

@@ -1,9 +1,9 @@
-//! One sort for everything that is put in order by numbers.
+//! A shared sort by numeric keys, to limit compile time.
 //!
-//! `sort_by_key` is compiled for each type and each key: two thousand lines of LLVM IR. Here the numbers are sorted, always in the same
-//! way, and what they belong to is then moved.
+//! Each instantiation of `sort_by_key` is about 2,000 lines of LLVM IR. This function sorts keys of one fixed type and
+//! then permutes the items.
 
-/// Puts `items` in the order of their numbers; equal ones keep their order. O(n log n).
+/// Sorts `items` by a pair of numbers. Stable, O(n log n).
 pub(crate) fn sort_by_numbers<T>(items: &mut [T], numbers: impl Fn(&T) -> (u64, u64)) {
     let mut order: Vec<(u64, u64, u32)> = Vec::with_capacity(items.len());
     for (position, item) in (0..).zip(&*items) {
@@ -15,7 +15,7 @@ pub(crate) fn sort_by_numbers<T>(items: &mut [T], numbers: impl Fn(&T) -> (u64, 
     }
     order.sort_unstable();
     for place in 0..items.len() {
-        // What belongs here has gone on if it stood at an earlier place: to where the item of that place came from.
+        // If the item for this position was swapped away earlier, follow it to where it is now.
         let mut from = order[place].2;
         while (from as usize) < place {
             from = order[from as usize].2;

@@ -1,8 +1,7 @@
-//! [`Compiled`]: a model with its calls and states as small integers, for the inner loop of a search.
+//! A model over interned calls and states, for the inner loop of a search.
 //!
-//! Calls are interned once when a partition is prepared, states when a search first reaches them. While the product of
-//! both is small, transitions are remembered in a table, so that a model is asked once for each; beyond that every step
-//! asks the model, whose answer is then no slower than a lookup in a table that does not fit the cache.
+//! Calls are interned during preprocessing, and states when a search first reaches them. Transitions are cached in a
+//! table while it is small. Beyond that, calling the model is no slower than a lookup that misses the CPU cache.
 
 use std::hash::BuildHasher;
 
@@ -14,47 +13,46 @@ use super::frontier::append;
 use crate::budget::Pace;
 use crate::model::Model;
 
-/// A call, by number in its partition.
+/// Index of a call in its partition.
 pub(crate) type CallId = u32;
-/// A state, by number in its search.
+/// Index of a state in its search.
 pub(crate) type StateId = u32;
 
-/// The answer of [`Compiled::step`] when the model refuses.
+/// Returned by [`Compiled::step`] for an illegal call.
 pub(crate) const REFUSED: StateId = u32::MAX;
-/// The answer of [`Compiled::step_or_past`] when the call can never be legal again ([`Model::is_past`]).
-pub(crate) const PAST: StateId = u32::MAX - 1;
-/// A transition that was not asked for yet.
-const NOT_ASKED: StateId = u32::MAX - 2;
-/// Work of the model that counts as a step between two looks of a search at its budget: at the usual pulse that makes two mebibytes of
+/// Returned by [`Compiled::try_step`] for a call that can never become legal ([`Model::is_unreachable`]).
+pub(crate) const UNREACHABLE: StateId = u32::MAX - 1;
+/// A table entry that has not been computed.
+const NOT_CACHED: StateId = u32::MAX - 2;
+/// Model work that counts as one search step for budget checks. At the default interval, that is a check every 2 MiB of
 /// states.
 pub(crate) const WORK_PER_STEP: u64 = 1 << 4;
-/// The most transitions that are remembered, 4 bytes each.
+/// Maximum number of cached transitions, 4 bytes each.
 const TABLE_LIMIT: usize = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     pub calls: Vec<Call>,
-    /// Whether the model says that the call never changes a state, by number.
+    /// [`Model::is_pure`] for each call.
     pub pure: Vec<bool>,
 }
 
-/// A model over integers.
 pub(crate) struct Compiled<'m> {
     model: Erased<'m>,
     calls: &'m Calls,
     pub states: Vec<State>,
-    /// The numbers of the states, with their hashes, so that no state is hashed twice.
+    /// State IDs with their hashes, so that no state is hashed twice.
     ids: HashTable<(u64, StateId)>,
     /// `table[state * calls + call]`, for the states that have a row.
     table: Vec<StateId>,
-    /// What the states say that they hold on the heap.
+    /// Sum of [`Model::heap_bytes`] over all states.
     heap_bytes: usize,
-    /// Work that the model did so far, in units of [`Pace`]: a search looks at its budget more often where it is much.
+    /// Work done by the model so far, in units of [`Pace`].
     pub work: u64,
 }
 
 impl<'m> Compiled<'m> {
-    /// A model that has seen its initial state (number 0) only.
+    /// Interns the initial state as state 0.
     pub fn new(model: Erased<'m>, calls: &'m Calls) -> Self {
         let mut compiled = Compiled {
             model,
@@ -69,39 +67,39 @@ impl<'m> Compiled<'m> {
         compiled
     }
 
-    /// The state after `call` in `state`, or [`REFUSED`].
+    /// Returns the state after `call`, or [`REFUSED`].
     #[inline]
     pub fn step(&mut self, state: StateId, call: CallId) -> StateId {
-        match self.step_or_past(state, call) {
-            PAST => REFUSED,
+        match self.try_step(state, call) {
+            UNREACHABLE => REFUSED,
             next => next,
         }
     }
 
-    /// The same, or [`PAST`].
+    /// Like [`Compiled::step`], but distinguishes [`UNREACHABLE`] from [`REFUSED`].
     #[inline]
-    pub fn step_or_past(&mut self, state: StateId, call: CallId) -> StateId {
+    pub fn try_step(&mut self, state: StateId, call: CallId) -> StateId {
         let position = state as usize * self.calls.calls.len() + call as usize;
         match self.table.get(position) {
-            Some(&NOT_ASKED) => {
-                let next = self.ask(state, call);
+            Some(&NOT_CACHED) => {
+                let next = self.compute(state, call);
                 self.table[position] = next;
                 next
             }
             Some(&next) => next,
-            None => self.ask(state, call),
+            None => self.compute(state, call),
         }
     }
 
-    fn ask(&mut self, state: StateId, call: CallId) -> StateId {
+    fn compute(&mut self, state: StateId, call: CallId) -> StateId {
         let next = self.model.step(&self.states[state as usize], &self.calls.calls[call as usize]);
         let bytes = self.model.heap_bytes(next.as_ref().unwrap_or(&self.states[state as usize]));
         self.work += Pace::units_of_bytes(bytes) as u64;
         match next {
             Some(next) if next == self.states[state as usize] => state,
             Some(next) => self.intern(next),
-            None if self.model.is_past(&self.states[state as usize], &self.calls.calls[call as usize]) => {
-                PAST
+            None if self.model.is_unreachable(&self.states[state as usize], &self.calls.calls[call as usize]) => {
+                UNREACHABLE
             }
             None => REFUSED,
         }
@@ -110,18 +108,18 @@ impl<'m> Compiled<'m> {
     pub fn intern(&mut self, state: State) -> StateId {
         let hash = FxBuildHasher.hash_one(&state);
         let states = &self.states;
-        let is_it = |&(other, id): &(u64, StateId)| other == hash && states[id as usize] == state;
-        if let Some(&(_, id)) = self.ids.find(hash, is_it) {
+        let is_equal = |&(other, id): &(u64, StateId)| other == hash && states[id as usize] == state;
+        if let Some(&(_, id)) = self.ids.find(hash, is_equal) {
             return id;
         }
         let id = StateId::try_from(self.states.len()).expect("fewer than 2^32 states fit in memory");
-        assert!(id < NOT_ASKED, "more states than numbers for them");
+        assert!(id < NOT_CACHED, "more states than numbers for them");
         self.heap_bytes += self.model.heap_bytes(&state);
         append(&mut self.states, state);
         self.ids.insert_unique(hash, (hash, id), |&(hash, _)| hash);
         let rows = self.table.len() + self.calls.calls.len();
         if rows <= TABLE_LIMIT && rows == self.states.len() * self.calls.calls.len() {
-            self.table.resize(rows, NOT_ASKED);
+            self.table.resize(rows, NOT_CACHED);
         }
         id
     }
@@ -131,25 +129,26 @@ impl<'m> Compiled<'m> {
         self.calls.pure[call as usize]
     }
 
-    /// Bytes held, about: of what states own on the heap, what their model says ([`Model::heap_bytes`]).
+    /// Returns the approximate memory in use.
     pub fn bytes(&self) -> usize {
         self.states.capacity() * size_of::<State>()
-            // While it doubles, the old one is there as well.
+            // While the table grows, the old allocation is live too.
             + 3 * self.ids.allocation_size() / 2
             + self.table.capacity() * size_of::<StateId>()
             + self.heap_bytes
     }
 }
 
-/// States that hold more than this are given back by a thread of their own: it takes seconds for millions of small allocations, and a
-/// check whose time has run out is to end. Below a memory limit of less, nothing is held any longer than it was counted.
-const GIVEN_BACK_APART_BYTES: usize = 128 << 20;
+/// States larger than this in total are dropped on a background thread. Freeing millions of small allocations takes
+/// seconds, which would overrun the time limit. Under a smaller memory limit, memory is never held longer than it is
+/// accounted for.
+const BACKGROUND_DROP_BYTES: usize = 128 << 20;
 
 impl Drop for Compiled<'_> {
     fn drop(&mut self) {
-        if self.bytes() > GIVEN_BACK_APART_BYTES {
+        if self.bytes() > BACKGROUND_DROP_BYTES {
             let states = std::mem::take(&mut self.states);
-            // Where no thread can be had, the states are dropped here, with the closure.
+            // If the thread cannot be spawned, the states are dropped here with the closure.
             let _ = std::thread::Builder::new().spawn(move || drop(states));
         }
     }

@@ -1,18 +1,17 @@
-//! [`CrashSets`]: which crashed operations a configuration has used, as an integer.
+//! Interned multisets of used crashed operations.
 //!
-//! A set of used operations is a count for each group of equal calls; in a group those invoked first are used first (the
-//! others are there whenever these are, so an order that uses another one can be rewritten to use this one). Sets are
-//! interned, and adding to one is remembered, so that a configuration carries a number.
+//! A set has a count for each group of equal calls. Within a group, the earliest invocations are used first; any order
+//! can be rewritten to do so. Sets and their increments are interned, so a configuration stores one integer.
 
 use rustc_hash::FxHashMap;
 
-/// A set, by number; [`CrashSets::EMPTY`] is 0.
+/// Index of an interned set.
 pub(crate) type CrashSetId = u32;
 
-/// All sets that a search has met.
+/// The sets that a search has created.
 #[derive(Debug)]
 pub(crate) struct CrashSets {
-    /// Group and count, ascending by group, counts above 0.
+    /// (group, count) pairs, sorted by group, with positive counts.
     sets: Vec<Box<[(u32, u32)]>>,
     ids: FxHashMap<Box<[(u32, u32)]>, CrashSetId>,
     with_one_more: FxHashMap<(CrashSetId, u32), CrashSetId>,
@@ -33,13 +32,13 @@ impl CrashSets {
         sets
     }
 
-    /// How many of `group` the set has used.
+    /// Returns the count of `group` in `set`.
     pub fn used(&self, set: CrashSetId, group: u32) -> u32 {
         let counts = &self.sets[set as usize];
         counts.binary_search_by_key(&group, |&(group, _)| group).map_or(0, |position| counts[position].1)
     }
 
-    /// The set that has used one more of `group`.
+    /// Returns `set` with the count of `group` incremented.
     pub fn with_one_more(&mut self, set: CrashSetId, group: u32) -> CrashSetId {
         if let Some(&id) = self.with_one_more.get(&(set, group)) {
             return id;
@@ -65,7 +64,7 @@ impl CrashSets {
         id
     }
 
-    /// Whether `small` has used no more of any group than `large`.
+    /// Returns whether no count in `small` exceeds that in `large`.
     pub fn is_subset(&self, small: CrashSetId, large: CrashSetId) -> bool {
         if small == large || small == Self::EMPTY {
             return true;

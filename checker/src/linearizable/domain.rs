@@ -1,11 +1,12 @@
-//! [`Domain`]: all states of a partition and all steps between them, where there are few.
+//! Analyses that exploit a small state space.
 //!
-//! If the calls of a partition lead to few states from the first one, each of these is tried with each call once; a search never
-//! leaves them, so what is true of all of them is true of the search, and no model has to declare it:
+//! If a partition's calls reach only a few states, [`Domain`] computes the whole transition table. Properties of that
+//! table hold for every search, without any declaration by the model:
 //!
-//! - [`overwriting`]: which calls *forget the state*: legal in every state, and leading to one and the same from all of them,
-//!   like the write of a register. (A register of many values says it by the role of the call, [`crate::class`].)
-//! - [`furthest_level`]: a level beyond which nothing can come, found without a search; for sets and counters also where states are many.
+//! - [`blind_writes`] finds the calls that are legal in every state and always lead to the same one, like a write to a
+//!   register. For registers with many values, the role of the call says so ([`crate::class`]).
+//! - [`furthest_level`] bounds the reachable level without a search. For sets, counters and containers it also works
+//!   with many states.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -18,26 +19,26 @@ use crate::class::{Class, Role};
 use crate::model::Model;
 
 const STATES_LIMIT: usize = 128;
-/// The most bytes that they may hold: what a model's steps cost is not looked at here.
+/// Maximum total size of the states, which bounds the cost of the model's steps.
 const BYTES_LIMIT: usize = 1 << 18;
 const STEPS_LIMIT: usize = 1 << 16;
-/// A call that is not legal in a state.
+/// Marks an illegal call in the table.
 const REFUSED: u8 = u8::MAX;
-/// The most values of a set that are looked at one by one.
+/// Maximum number of set elements that are analyzed individually.
 const MEMBERS_LIMIT: usize = 256;
 
 /// A set of states.
 type States = u128;
 
-/// Few states, the first of which is number 0.
+/// A complete transition table. State 0 is the initial state.
 pub(crate) struct Domain {
     states: usize,
-    /// Where a call leads from a state: `next[call][state]`.
+    /// The successor state: `next[call][state]`.
     next: Vec<Vec<u8>>,
 }
 
 impl Domain {
-    /// All states that the calls lead to from these, the first of which is number 0; `None` if they are many.
+    /// Explores all states reachable from `starts`. Returns `None` if there are too many.
     pub fn of(model: Erased<'_>, calls: &Calls, starts: &[State]) -> Option<Domain> {
         if starts.len() > STATES_LIMIT {
             return None;
@@ -95,8 +96,8 @@ fn bits(mut states: States) -> impl Iterator<Item = usize> {
     })
 }
 
-/// For each call whether it forgets the state; `domain` is that of these calls, if there is one.
-pub(crate) fn overwriting(model: Erased<'_>, calls: &Calls, domain: Option<&Domain>) -> Vec<bool> {
+/// Returns for each call whether it is a blind write. `domain` is the table for these calls, if there is one.
+pub(crate) fn blind_writes(model: Erased<'_>, calls: &Calls, domain: Option<&Domain>) -> Vec<bool> {
     if matches!(model.class(), Some(Class::Register { .. })) {
         return calls.calls.iter().map(|call| matches!(model.role(call), Some(Role::Write(_)))).collect();
     }
@@ -104,13 +105,13 @@ pub(crate) fn overwriting(model: Erased<'_>, calls: &Calls, domain: Option<&Doma
     domain.next.iter().map(|next| next[0] != REFUSED && next.iter().all(|&to| to == next[0])).collect()
 }
 
-/// A level beyond which nothing reaches, by relaxations; `None` if there is no such level, or none of them finds it.
+/// Returns a level that no order gets past, if a relaxation finds one.
 ///
-/// - Where there are few states: [`furthest_level_in`] these.
-/// - Of a set: the same for each value by itself, which is in the set or not. What others do with other values does not matter to it. An order of
-///   all operations is also one of the operations on this value, so nothing reaches further than they do.
-/// - Of a counter: [`furthest_total`].
-/// - Of a queue, stack, bag or priority queue: [`furthest_removal`].
+/// - Small state space: [`furthest_level_in`].
+/// - Set: the same for each element separately. A linearization restricted to one element is a linearization of that
+///   element, so each bound holds for the whole set.
+/// - Counter: [`furthest_total`].
+/// - Queue, stack, bag or priority queue: [`furthest_removal`].
 pub(crate) fn furthest_level(
     model: Erased<'_>,
     problem: &Problem,
@@ -137,7 +138,7 @@ pub(crate) fn furthest_level(
     }
 }
 
-/// The values on which there are operations, if they are not too many.
+/// Returns up to [`MEMBERS_LIMIT`] of the elements that calls mention.
 fn members<'c>(roles: &[Role<'c>]) -> Vec<&'c Value> {
     let mut members: Vec<&Value> = Vec::new();
     for role in roles {
@@ -154,7 +155,7 @@ fn members<'c>(roles: &[Role<'c>]) -> Vec<&'c Value> {
 }
 
 impl Domain {
-    /// One value of a set that is empty at first: state 0 is that it is not there, state 1 that it is.
+    /// Returns the table for one element of an initially empty set: state 0 is absent, state 1 present.
     fn of_member(member: &Value, roles: &[Role<'_>]) -> Domain {
         let is_seen = |is_there| if is_there { vec![REFUSED, 1] } else { vec![0, REFUSED] };
         let next = roles.iter().map(|role| match *role {
@@ -168,8 +169,8 @@ impl Domain {
     }
 }
 
-/// A level beyond which nothing reaches, as a counter showed what it cannot have shown: less than what had been added when the reader was
-/// invoked, together with all that was subtracted by the time it completed; or more than the other way round. O(n).
+/// Returns the first level at which a counter read is out of bounds. The lower bound is the increments completed before
+/// the read was invoked, plus the decrements invoked before it completed; the upper bound is symmetric. O(n).
 fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     let amount = |call: CallId| match roles[call as usize] {
         Role::Add(amount) | Role::AddAndTotal(amount, _) => i128::from(amount),
@@ -177,7 +178,7 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     };
     let call = |entry: u32| problem.entries[entry as usize].call;
     let levels = problem.completes.len();
-    // By level: what was added, and what was subtracted. Certainly, as it was completed before; and perhaps, as it is there.
+    // For each level, the sums of increments and of decrements: those completed before it, and those invoked by then.
     let mut certainly = vec![(0, 0); levels + 1];
     let mut perhaps = vec![(0, 0); levels + 1];
     let note = |(more, less): &mut (i128, i128), amount: i128| {
@@ -218,10 +219,9 @@ fn furthest_total(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     (0..levels).find(is_impossible).map(|level| level as u32)
 }
 
-/// A level beyond which nothing reaches, as a value had then come out of a container more often than operations that put it in had been
+/// Returns the first level at which a value has been removed from a container more often than its insertion was
 /// invoked. O(n).
 fn furthest_removal(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
-    // Crashed operations are there from their levels on; ends of groups do not matter.
     let mut crashed: Vec<(u32, CallId)> = problem
         .groups
         .iter()
@@ -251,16 +251,16 @@ fn furthest_removal(roles: &[Role<'_>], problem: &Problem) -> Option<u32> {
     None
 }
 
-/// A level beyond which nothing reaches in this domain, by a relaxation: every operation in flight may take effect any number of times. `None`
-/// if the relaxation comes to the end.
+/// Returns a level that no order gets past, even if every operation in flight may take effect any number of times.
+/// Returns `None` if this relaxation reaches the end.
 ///
-/// Kept are the set S of states that are possible, and for each operation p in flight the set T(p) of those that are possible
-/// if p is linearized. At each level all of them are closed under the operations in flight and the crashed ones, and
-/// T(p) gets what p makes of S. When o completes, S becomes T(o), and T(p) only keeps what is in T(o). Every configuration that
-/// the search can be in at that level has its state in S and, for each p that it has linearized, in T(p): a step of p leads
-/// from S to T(p), a step of another operation does not leave a closed set, and when o completes it is linearized, so
-/// its state is in T(o), and in T(p) as well for each other p that it has linearized. So if T(o) is empty, nothing gets past
-/// the completion of o. O(operations × concurrency × states).
+/// It tracks the set S of possible states and, for each operation p in flight, the set T(p) of states that are possible
+/// if p is linearized. At each level, all sets are closed under the operations in flight and the crashed ones, and T(p)
+/// gains the image of S under p. When o completes, S becomes T(o), and each T(p) is intersected with T(o).
+///
+/// Invariant: every configuration at that level has its state in S, and in T(p) for each p that it has linearized. A
+/// step of p leads from S into T(p), other steps do not leave a closed set, and o is linearized when it completes. So
+/// if T(o) is empty, nothing gets past the completion of o. O(operations × concurrency × states).
 fn furthest_level_in(
     domain: &Domain,
     problem: &Problem,
@@ -268,7 +268,7 @@ fn furthest_level_in(
 ) -> Result<Option<u32>, Exhausted> {
     let mut pace = Pace::new(meter);
     let mut possible: States = 1;
-    // In flight, with what is possible if it is linearized.
+    // Each entry p in flight, with T(p).
     let mut in_flight: Vec<(u32, States)> = Vec::new();
     for (level, &completing) in problem.completes.iter().enumerate() {
         pace.work((in_flight.len() + 1) * domain.states)?;
@@ -297,7 +297,7 @@ fn furthest_level_in(
 }
 
 impl Domain {
-    /// Where some of `calls` leads from each state.
+    /// Returns, for each state, its successors under any of `calls`.
     fn steps(&self, calls: impl Iterator<Item = CallId>) -> Vec<States> {
         let mut steps = vec![0; self.states];
         for call in calls {

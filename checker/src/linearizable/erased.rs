@@ -1,9 +1,8 @@
-//! Models, calls and states without their types.
+//! Type-erased models, calls and states.
 //!
-//! Splitting a history, checking its parts, explaining and reducing is much code, and none of it depends on what states and calls
-//! are: it asks the model. So it is compiled once, for [`Erased`], and not for each model in the table and each that a user
-//! writes. Only the implementations of [`AnyModel`] and [`AnyCalls`] are compiled for each model, so keep their methods short.
-//! This costs an allocation for each new state, and the polynomial algorithms, which ask for no states, do without.
+//! The code that splits, searches, explains and minimizes does not depend on a model's types, so it is compiled once,
+//! for [`Erased`]. Only the implementations of [`AnyModel`] and [`AnyCalls`] are monomorphized; keep their methods
+//! short. Erasure costs one allocation for each new state.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -19,19 +18,19 @@ use crate::class::{Class, Role};
 use crate::model::{Meaning, Model, ModelError};
 use crate::polynomial::ByRole;
 
-/// What a [`Model`] says without a call.
+/// The object-safe methods of [`Model`] that take no call.
 pub(crate) trait AnyModel: Send + Sync {
     fn name(&self) -> &str;
     fn conventions(&self) -> Vec<(&'static str, &'static str)>;
-    /// The model as it reads a history of these operations, if that is another.
+    /// Returns the model specialized to this history, if it differs.
     fn reading(&self, operations: &[Operation], foreign: bool) -> Option<Box<dyn AnyModel + '_>>;
     fn partition(&self, operation: &Operation) -> Option<Value>;
     fn class(&self) -> Option<Class>;
     fn is_finite(&self) -> bool;
     fn init(&self) -> State;
     fn heap_bytes(&self, state: &State) -> usize;
-    fn state_in_words(&self, state: &State) -> String;
-    /// An empty list of calls.
+    fn describe(&self, state: &State) -> String;
+    /// Returns an empty list of calls.
     fn calls(&self) -> Box<dyn AnyCalls + '_>;
 }
 
@@ -67,11 +66,11 @@ impl<M: Model> AnyModel for M {
     }
 
     fn heap_bytes(&self, state: &State) -> usize {
-        // With the counts of references to it.
+        // 16 bytes for the reference counts.
         16 + size_of::<M::State>() + Model::heap_bytes(self, state.typed())
     }
 
-    fn state_in_words(&self, state: &State) -> String {
+    fn describe(&self, state: &State) -> String {
         self.describe_state(state.typed())
     }
 
@@ -80,11 +79,11 @@ impl<M: Model> AnyModel for M {
     }
 }
 
-/// Calls to a [`Model`], by position.
+/// A list of calls to a [`Model`], addressed by position.
 pub(crate) trait AnyCalls: Sync {
-    /// Adds what an operation calls, and returns its interval; `None` if it says nothing, and nothing is added.
+    /// Appends the call of `operation` and returns its interval, or `None` if the model ignores the operation.
     fn push(&mut self, operation: &Operation) -> Result<Option<Interval<()>>, ModelError>;
-    /// Keeps only those at these positions, which ascend.
+    /// Keeps only the calls at `positions`, which must be ascending.
     fn keep(&mut self, positions: &[u32]);
     fn hash_of(&self, call: u32) -> u64;
     fn are_equal(&self, one: u32, other: u32) -> bool;
@@ -94,8 +93,8 @@ pub(crate) trait AnyCalls: Sync {
     /// Applies the calls in `order` to the initial state, without relying on any hint. Returns the first illegal call and its refusal.
     fn replay(&self, order: &[u32]) -> Result<(), (u32, String)>;
     fn refusal(&self, state: &State, call: u32) -> String;
-    fn is_past(&self, state: &State, call: u32) -> bool;
-    fn in_words(&self, call: u32) -> String;
+    fn is_unreachable(&self, state: &State, call: u32) -> bool;
+    fn describe(&self, call: u32) -> String;
 }
 
 struct Typed<'m, M: Model> {
@@ -160,19 +159,19 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
         self.model.refusal(state.typed(), self.call(call))
     }
 
-    fn is_past(&self, state: &State, call: u32) -> bool {
-        self.model.is_past(state.typed(), self.call(call))
+    fn is_unreachable(&self, state: &State, call: u32) -> bool {
+        self.model.is_unreachable(state.typed(), self.call(call))
     }
 
-    fn in_words(&self, call: u32) -> String {
+    fn describe(&self, call: u32) -> String {
         self.model.describe_call(self.call(call))
     }
 }
 
-/// What a state of any model can do.
+/// The object-safe view of a model's state.
 trait AnyState: Any + Debug + Send + Sync {
     fn is(&self, other: &dyn AnyState) -> bool;
-    fn hash_of_it(&self) -> u64;
+    fn fx_hash(&self) -> u64;
 }
 
 impl<S: Any + Debug + Eq + Hash + Send + Sync> AnyState for S {
@@ -181,7 +180,7 @@ impl<S: Any + Debug + Eq + Hash + Send + Sync> AnyState for S {
         other.downcast_ref() == Some(self)
     }
 
-    fn hash_of_it(&self) -> u64 {
+    fn fx_hash(&self) -> u64 {
         FxBuildHasher.hash_one(self)
     }
 }
@@ -210,11 +209,11 @@ impl Eq for State {}
 
 impl Hash for State {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64((*self.0).hash_of_it());
+        state.write_u64((*self.0).fx_hash());
     }
 }
 
-/// Operations on a model, by position: their intervals, and their calls apart from these.
+/// The operations of a partition: intervals and calls in parallel lists.
 pub(crate) struct Operations<'m> {
     model: &'m dyn AnyModel,
     pub intervals: Vec<Interval<()>>,
@@ -238,7 +237,7 @@ impl<'m> Operations<'m> {
         Operations { model, intervals: without_calls, calls: Box::new(Typed { model, calls }) }
     }
 
-    /// Adds an operation of a history, and returns its interval; `None` if it says nothing, and is not added.
+    /// Appends an operation and returns its interval, or `None` if the model ignores it.
     pub fn push(&mut self, operation: &Operation) -> Result<Option<&Interval<()>>, ModelError> {
         let Some(interval) = self.calls.push(operation)? else { return Ok(None) };
         self.intervals.push(interval);
@@ -256,7 +255,7 @@ impl<'m> Operations<'m> {
         self.intervals.retain(is_kept);
     }
 
-    /// The names of the operations at these positions.
+    /// Returns the IDs of the operations at `positions`.
     pub fn names(&self, positions: &[u32]) -> Vec<u64> {
         positions.iter().map(|&position| self.intervals[position as usize].operation).collect()
     }
@@ -270,26 +269,26 @@ impl<'m> Operations<'m> {
         self.model.class()
     }
 
-    /// Whether the call at a position leaves every state as it is.
+    /// See [`Model::is_pure`].
     pub fn is_pure(&self, position: u32) -> bool {
         self.calls.is_pure(position)
     }
 
-    /// The operations by their roles: all that the polynomial algorithms see of them.
+    /// Returns the operations with their roles, as input for the polynomial algorithms.
     pub fn by_role(&self) -> Vec<ByRole<'_>> {
         let by_role = (0..).zip(&self.intervals);
         by_role.map(|(position, interval)| interval.with(self.calls.role(position))).collect()
     }
 
-    /// The model and the operations as the searches see them, where equal calls are the same. O(n).
+    /// Returns the model and the intervals as input for the searches, with equal calls interned. O(n).
     pub fn erased(&self) -> (Erased<'_>, Vec<Interval<Call>>) {
-        let mut met: HashTable<(u64, u32)> = HashTable::new();
+        let mut interned: HashTable<(u64, u32)> = HashTable::new();
         let intervals = (0..).zip(&self.intervals).map(|(position, interval)| {
             let hash = self.calls.hash_of(position);
-            let is_it = |&(other, first): &(u64, u32)| other == hash && self.calls.are_equal(first, position);
-            let first = met.find(hash, is_it).map(|&(_, first)| first);
+            let is_equal = |&(other, first): &(u64, u32)| other == hash && self.calls.are_equal(first, position);
+            let first = interned.find(hash, is_equal).map(|&(_, first)| first);
             if first.is_none() {
-                met.insert_unique(hash, (hash, position), |&(hash, _)| hash);
+                interned.insert_unique(hash, (hash, position), |&(hash, _)| hash);
             }
             interval.with(Call(first.unwrap_or(position)))
         });
@@ -297,11 +296,11 @@ impl<'m> Operations<'m> {
     }
 }
 
-/// A call: the first position at which it stands.
+/// An interned call: the position of its first occurrence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Call(u32);
 
-/// A model with the calls of some operations, without their types.
+/// A type-erased model over interned calls.
 #[derive(Clone, Copy)]
 pub(crate) struct Erased<'m> {
     model: &'m dyn AnyModel,
@@ -320,7 +319,7 @@ impl Model for Erased<'_> {
         self.model.init()
     }
 
-    /// Not asked: the intervals are there already.
+    /// Never called: the intervals exist already.
     fn meaning(&self, _: &Operation) -> Result<Meaning<Call>, ModelError> {
         Ok(Meaning::Nothing)
     }
@@ -333,8 +332,8 @@ impl Model for Erased<'_> {
         self.calls.refusal(state, call.0)
     }
 
-    fn is_past(&self, state: &State, call: &Call) -> bool {
-        self.calls.is_past(state, call.0)
+    fn is_unreachable(&self, state: &State, call: &Call) -> bool {
+        self.calls.is_unreachable(state, call.0)
     }
 
     fn is_pure(&self, call: &Call) -> bool {
@@ -358,10 +357,10 @@ impl Model for Erased<'_> {
     }
 
     fn describe_call(&self, call: &Call) -> String {
-        self.calls.in_words(call.0)
+        self.calls.describe(call.0)
     }
 
     fn describe_state(&self, state: &State) -> String {
-        self.model.state_in_words(state)
+        self.model.describe(state)
     }
 }

@@ -1,11 +1,11 @@
-//! Turns "there is no order" into evidence that a person can follow, whichever algorithm said so.
+//! Builds the evidence for a non-linearizable partition, whichever algorithm decided it.
 //!
-//! That a part cannot be linearized is certain before anything here begins ([`Failure`]), and stays so. Each part of the explanation by
-//! itself may run out of its budget, or fail: then the evidence says so ([`CutShort`]), and has the others.
+//! The verdict is settled before this module runs ([`Failure`]). Each piece of evidence may run out of budget or fail
+//! independently; the omission is then recorded as a [`CutShort`].
 //!
-//! - [`Explainer::explain_order`]: the order before the failure, stepped through the model, and what could come next.
-//! - [`super::surviving`]: the configurations that are left.
-//! - [`crate::minimal`]: a small part of the history that is enough.
+//! - [`Explainer::explain_order`] replays the order before the failure and lists the candidates for the next step.
+//! - [`super::surviving`] finds the last surviving configurations.
+//! - [`crate::minimal`] finds a minimal counterexample.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,31 +22,32 @@ use crate::model::Model;
 use crate::sort::sort_by_numbers;
 use crate::verdict::{Candidate, CutShort, ExplanationPart, NonLinearizable, Step, Surviving};
 
-/// The most steps of the longest linearization that stand in the evidence; of a longer one, the last.
+/// Maximum number of steps of the longest linearization in the evidence. The last ones are kept.
 pub const STEPS_LIMIT: usize = 1_000;
-/// The most candidates that stand in the evidence.
+/// Maximum number of candidates in the evidence.
 pub const CANDIDATES_LIMIT: usize = 200;
 
-/// That a part cannot be linearized.
+/// An algorithm's finding that a partition is not linearizable.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
-    /// The position of the operation whose completion ends the shortest prefix that cannot be linearized.
+    /// Position of the operation whose completion ends the shortest non-linearizable prefix.
     pub blocked: u32,
-    /// A legal order, by position, of that prefix which has all that completed before its end, if it is known.
+    /// A legal order of all operations that completed before it, if one is known.
     pub order: Option<Order>,
-    /// What is not known, and why.
+    /// The pieces of evidence that are missing, with reasons.
     pub cut_short: Vec<CutShort>,
 }
 
-/// An order before a failure.
+/// A partial linearization up to a failure.
 #[derive(Clone, Debug)]
 pub(crate) struct Order {
     pub positions: Vec<u32>,
-    /// Whether it is known to be a longest one. If not, it is lengthened as far as that is easy.
+    /// Whether it is known to be a longest one. If not, it is extended greedily.
     pub is_longest: bool,
 }
 
-/// The evidence for a failure, and a sentence of it. Never fails: what does not succeed is left out, and said to be.
+/// Returns the evidence for a failure and a one-sentence summary. Pieces that fail are omitted and listed in
+/// `cut_short`.
 pub(crate) fn explain(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
@@ -98,7 +99,7 @@ pub(crate) fn explain(
     (evidence, reason)
 }
 
-/// What `explain` comes to; if that is nothing, why, in `cut_short`. A panic is a reason like any other.
+/// Runs `explain`. If it fails or panics, records the reason in `cut_short` and returns `None`.
 pub(crate) fn guarded<T>(
     part: ExplanationPart,
     cut_short: &mut Vec<CutShort>,
@@ -111,7 +112,7 @@ pub(crate) fn guarded<T>(
 /// The end of a prefix.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ending {
-    /// The position of the operation that completes there, and its name.
+    /// Position of the operation that completes there.
     pub blocked: u32,
     pub operation: u64,
     pub completed: Completed,
@@ -124,19 +125,19 @@ impl Ending {
         Ending { blocked, operation: interval.operation, completed }
     }
 
-    /// Whether an operation completes before the prefix ends.
-    pub fn is_behind<C>(&self, interval: &Interval<C>) -> bool {
+    /// Returns whether an operation completes before the end of the prefix.
+    pub fn completes_within<C>(&self, interval: &Interval<C>) -> bool {
         let end = (self.completed.at, self.completed.index);
         interval.completed.is_some_and(|completed| (completed.at, completed.index) < end)
     }
 
-    /// Whether an operation is invoked before the prefix ends.
+    /// Returns whether an operation is invoked within the prefix.
     pub fn has<C>(&self, interval: &Interval<C>) -> bool {
         interval.invoked_at <= self.completed.at
     }
 
-    /// What is in the prefix and not in `order`: those that complete first, then crashed ones that may change something, one of each
-    /// call, in order of invocation.
+    /// Returns the operations in flight at the end of the prefix that are not in `order`: first the completed ones by
+    /// completion, then one crashed operation for each distinct non-pure call, by invocation.
     pub fn pending(
         &self,
         model: Erased<'_>,
@@ -147,7 +148,7 @@ impl Ending {
         order.for_each(|position| is_done[position as usize] = true);
         let is_pending = |&position: &u32| {
             let interval = &intervals[position as usize];
-            self.has(interval) && !is_done[position as usize] && !self.is_behind(interval)
+            self.has(interval) && !is_done[position as usize] && !self.completes_within(interval)
         };
         let pending = (0..intervals.len() as u32).filter(is_pending);
         let (mut completing, mut crashed): (Vec<u32>, Vec<u32>) =
@@ -170,7 +171,7 @@ impl Ending {
     }
 }
 
-/// What is told of an order.
+/// The evidence obtained by replaying an order.
 struct Explained {
     steps: Vec<Step>,
     omitted: u64,
@@ -178,16 +179,16 @@ struct Explained {
     candidates: Vec<Candidate>,
     /// The configuration at its end.
     own: crate::verdict::Configuration,
-    /// The cuts that were asked for, each with the state there.
+    /// The requested cuts, each with its state.
     states: Vec<(Cut, State)>,
 }
 
-/// Puts into words what stands before the end of a prefix.
+/// Describes the situation at the end of a prefix.
 pub(crate) struct Explainer<'t> {
     pub model: Erased<'t>,
     pub intervals: &'t [Interval<Call>],
     pub ending: Ending,
-    /// The call that completes at the end of the prefix, in words.
+    /// Description of the call that cannot be linearized.
     pub wanted: &'t str,
 }
 
@@ -219,7 +220,7 @@ impl Explainer<'_> {
         Ok(Explained { steps: steps.into(), omitted, state, candidates, own, states })
     }
 
-    /// The model's own reasons why at most `limit` of `pending` cannot come next in `state`, or lead nowhere.
+    /// Returns, for up to `limit` pending operations, why each is illegal in `state` or does not help.
     pub fn candidates(
         &self,
         state: &State,
@@ -248,13 +249,13 @@ impl Explainer<'_> {
     }
 }
 
-/// An order, replayed through the model. Only the present state is held.
+/// A replay of an order through the model. Holds only the current state.
 struct Replay<'r> {
     model: Erased<'r>,
     intervals: &'r [Interval<Call>],
     pace: Pace<'r>,
     state: State,
-    /// The last steps, and the number of those before them.
+    /// The most recent steps. `omitted` counts the earlier ones.
     steps: VecDeque<Step>,
     omitted: u64,
     lengthened: Vec<u32>,
@@ -278,7 +279,7 @@ impl<'r> Replay<'r> {
         &self.intervals[position as usize].call
     }
 
-    /// The state after a step, if it is legal.
+    /// Returns the state after a step, if it is legal.
     fn next(&mut self, position: u32) -> Result<Option<State>, Exhausted> {
         let next = self.model.step(&self.state, self.call(position));
         let bytes = self.model.heap_bytes(next.as_ref().unwrap_or(&self.state));
@@ -311,7 +312,7 @@ impl<'r> Replay<'r> {
         });
     }
 
-    /// Appends what is legal of `pending`, crashed operations aside, first what changes nothing; what is left of it.
+    /// Greedily appends the legal non-crashed operations of `pending`, pure ones first. Returns the rest.
     fn lengthen(&mut self, mut pending: Vec<u32>) -> Result<Vec<u32>, Exhausted> {
         'lengthening: loop {
             for pure in [true, false] {

@@ -1,15 +1,12 @@
-//! [`Configuration`] and [`Antichain`]: what a breadth-first search knows after a level, without what is no better than
-//! something else in it.
+//! Configurations of the breadth-first search, and sets of them without dominated members.
 //!
-//! A configuration has two bits for each operation in flight: whether it is *done*, so that its completion asks for nothing
-//! more, and whether it is *available*, so that it can still be used for its effect. Not linearized: only available. Used:
-//! only done. An operation that may stand in the past where its effect is forgotten at once is both (see
-//! [`super::breadth`]).
+//! A configuration has two bits for each operation in flight. *Done* means that its completion requires nothing more;
+//! *available* means that it can still be used for its effect. An unlinearized operation is only available, and a used
+//! one is only done. An operation that can be hidden before a blind write is both (see [`super::breadth`]).
 //!
-//! **Dominance.** Of two configurations with the same state, one that has all bits of the other and has used no more crashed
-//! operations can do whatever the other can: each step of the other is a step of it too, since the operation is available,
-//! and leads to the same state, and again to at least the same bits; and whatever completion the other survives without a
-//! step, it survives.
+//! **Dominance.** Configuration A dominates B if it has the same state, has all bits of B, and has used no more crashed
+//! operations. Every step of B is then a step of A that preserves this relation, and A survives every completion that B
+//! survives.
 
 use std::hash::Hasher;
 
@@ -20,11 +17,10 @@ use super::compiled::StateId;
 use super::crashed::{CrashSetId, CrashSets};
 use super::path::PathId;
 
-/// So many configurations of the same state are looked at for one that dominates; beyond that only equal ones are found.
-const STEPS: usize = 512;
+/// Configurations per state that are scanned for dominance. Beyond these, only duplicates are detected.
+const DOMINANCE_SCAN_LIMIT: usize = 512;
 
-/// Appends, and makes room for an eighth more when there is none: what a search holds must not double at once when that is the
-/// most of the memory it may use.
+/// Like `Vec::push`, but grows by an eighth: doubling a large vector could exceed the memory limit.
 #[inline]
 pub(crate) fn append<T>(items: &mut Vec<T>, item: T) {
     if items.len() == items.capacity() {
@@ -36,26 +32,26 @@ pub(crate) fn append<T>(items: &mut Vec<T>, item: T) {
 /// One bit for each slot.
 pub(crate) type Bits<const W: usize> = [u64; W];
 
-/// Where a search may be.
+/// A node of the breadth-first search.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Configuration<const W: usize> {
-    /// Operations in flight whose completion asks for nothing more.
+    /// Operations in flight whose completion requires nothing more.
     pub done: Bits<W>,
-    /// Operations in flight that change the state and can still be used.
+    /// Non-pure operations in flight that can still be used.
     pub available: Bits<W>,
     pub state: StateId,
     pub used: CrashSetId,
-    /// How it came about; says nothing about what is possible.
+    /// The steps that led here. Not part of the configuration's identity.
     pub path: PathId,
 }
 
 impl<const W: usize> Configuration<W> {
-    /// How many bits it has. Whatever dominates it has more, or is as good.
+    /// Returns the number of set bits. A dominating configuration has at least as many.
     pub fn score(&self) -> u32 {
         self.done.iter().chain(&self.available).map(|word| word.count_ones()).sum()
     }
 
-    /// For an order that is the same everywhere.
+    /// Returns a key for deterministic sorting.
     pub fn key(&self) -> (StateId, Bits<W>, Bits<W>, CrashSetId) {
         (self.state, self.done, self.available, self.used)
     }
@@ -78,14 +74,14 @@ impl<const W: usize> Configuration<W> {
     }
 }
 
-/// Configurations of which none dominates a later one.
+/// A list of configurations in which none dominates a later one.
 #[derive(Debug)]
 pub(crate) struct Antichain<const W: usize> {
     pub members: Vec<Configuration<W>>,
     by_state: Vec<Vec<u32>>,
     /// The states that have members.
     states: Vec<StateId>,
-    /// Members behind the first [`STEPS`] of their state.
+    /// Members beyond the first [`DOMINANCE_SCAN_LIMIT`] of their state.
     others: HashTable<u32>,
 }
 
@@ -102,7 +98,7 @@ impl<const W: usize> Antichain<W> {
         self.others.clear();
     }
 
-    /// Adds a configuration unless a member dominates it; says whether it was added.
+    /// Adds a configuration unless a member dominates it. Returns whether it was added.
     pub fn insert(&mut self, configuration: Configuration<W>, sets: &CrashSets) -> bool {
         let state = configuration.state as usize;
         if self.by_state.len() <= state {
@@ -114,7 +110,7 @@ impl<const W: usize> Antichain<W> {
             return false;
         }
         let number = u32::try_from(members.len()).expect("fewer than 2^32 configurations fit in memory");
-        if of_state.len() < STEPS {
+        if of_state.len() < DOMINANCE_SCAN_LIMIT {
             if of_state.is_empty() {
                 self.states.push(configuration.state);
             }
@@ -133,10 +129,10 @@ impl<const W: usize> Antichain<W> {
 
     pub fn bytes(&self) -> usize {
         self.members.capacity() * size_of::<Configuration<W>>()
-            // While it doubles, the old one is there as well.
+            // While the table grows, the old allocation is live too.
             + 3 * self.others.allocation_size()
             + self.by_state.capacity() * (size_of::<Vec<u32>>() + 16)
-            + self.members.capacity().min(self.by_state.len() * STEPS) * 2 * size_of::<u32>()
+            + self.members.capacity().min(self.by_state.len() * DOMINANCE_SCAN_LIMIT) * 2 * size_of::<u32>()
     }
 }
 
@@ -156,7 +152,7 @@ pub(crate) fn has(bits: &[u64], bit: u32) -> bool {
 }
 
 #[inline]
-pub(crate) fn meet<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> bool {
+pub(crate) fn intersects<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> bool {
     one.iter().zip(other).any(|(one, other)| one & other != 0)
 }
 
@@ -166,11 +162,11 @@ pub(crate) fn union<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
 }
 
 #[inline]
-pub(crate) fn both<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
+pub(crate) fn intersection<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
     std::array::from_fn(|word| one[word] & other[word])
 }
 
 #[inline]
-pub(crate) fn without<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
+pub(crate) fn difference<const W: usize>(one: &Bits<W>, other: &Bits<W>) -> Bits<W> {
     std::array::from_fn(|word| one[word] & !other[word])
 }

@@ -1,11 +1,11 @@
-//! [`InSequence`]: operations of one client that touch at one time, kept in the order in which that client made them.
+//! Keeps a client's operations in program order when their timestamps tie.
 //!
-//! Where only times are known ([`labrys_history::OrderBy::Time`]), operations that touch are concurrent to the searches: of different
-//! clients they are, of one client they are not. No intervals can say both, so what is between them is said by the model: a call that
-//! follows another one of its client at once is refused until that one has taken effect. The searches are asked for this only if the order
-//! that they found without it breaks a sequence, which is seldom.
+//! With [`labrys_history::OrderBy::Time`], the searches treat operations that touch as concurrent. That is right for
+//! different clients but not for one, and intervals cannot express both. [`InSequence`] wraps the model so that it
+//! refuses a call until its predecessor has taken effect. It is used only if the first order found violates program
+//! order, which is rare.
 //!
-//! Real time of different keys is not compared within an instant: each key is checked by itself.
+//! Ties between different keys are not considered: each key is checked separately.
 
 use labrys_history::Operation;
 use rustc_hash::FxHashMap;
@@ -14,10 +14,10 @@ use super::erased::{Call, Erased, State};
 use super::problem::Interval;
 use crate::model::{Meaning, Model, ModelError};
 
-/// Positions of two operations of one client that touch, the earlier first.
+/// Positions of two consecutive operations of one client that touch, the earlier first.
 pub(super) type Touching = (u32, u32);
 
-/// Whether an order of operations, by position, keeps the sequence of all that touch.
+/// Returns whether `order` keeps every touching pair in program order.
 pub(super) fn is_kept(touching: &[Touching], order: &[u32]) -> bool {
     if touching.is_empty() {
         return true;
@@ -28,20 +28,20 @@ pub(super) fn is_kept(touching: &[Touching], order: &[u32]) -> bool {
     touching.iter().all(is_kept)
 }
 
-/// A model that also keeps sequences.
+/// A model that also enforces program order.
 pub(super) struct InSequence<'m>(pub Erased<'m>);
 
-/// A call, and what it has to do with other calls of its client.
+/// A call with its program-order constraints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Link {
     call: Call,
-    /// The call that must have taken effect.
+    /// Position of the call that must take effect first.
     after: Option<u32>,
-    /// Itself, if another one waits for it.
+    /// This call's own position, if another call waits for it.
     awaited: Option<u32>,
 }
 
-/// The intervals, with the sequences of those that touch.
+/// Returns the intervals with their program-order constraints.
 pub(super) fn linked(intervals: &[Interval<Call>], touching: &[Touching]) -> Vec<Interval<Link>> {
     let link =
         |interval: &Interval<Call>| interval.with(Link { call: interval.call, after: None, awaited: None });
@@ -54,7 +54,7 @@ pub(super) fn linked(intervals: &[Interval<Call>], touching: &[Touching]) -> Vec
 }
 
 impl Model for InSequence<'_> {
-    /// That of the model, and the awaited calls that took effect, if those that wait for them have not.
+    /// The inner state, and the calls that have taken effect while their successors have not.
     type State = (State, Vec<u32>);
     type Call = Link;
 
@@ -66,7 +66,7 @@ impl Model for InSequence<'_> {
         (self.0.init(), Vec::new())
     }
 
-    /// Not asked: the intervals are there already.
+    /// Never called: the intervals exist already.
     fn meaning(&self, _: &Operation) -> Result<Meaning<Link>, ModelError> {
         Ok(Meaning::Nothing)
     }
@@ -85,7 +85,7 @@ impl Model for InSequence<'_> {
 
     fn refusal(&self, (state, done): &Self::State, link: &Link) -> String {
         if link.after.is_some_and(|after| !done.contains(&after)) {
-            return "its client had not ended the operation before it".to_owned();
+            return "its client's previous operation has not taken effect".to_owned();
         }
         self.0.refusal(state, &link.call)
     }

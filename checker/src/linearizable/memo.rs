@@ -1,13 +1,11 @@
-//! [`Memo`]: the configurations that a search has been in, so that it enters none twice.
+//! The visited set of the depth-first search.
 //!
-//! A configuration is the level, the state, the bits of the operations in flight that are linearized, and the crashed
-//! operations used. Entries have a fixed number of words and live in chunks, so that they are compared before anything is
-//! copied, nothing moves when the memo grows, and the bytes held are known.
+//! Keys have a fixed number of words and are stored in chunks, so lookups allocate nothing, growth moves no keys, and
+//! the size is known exactly.
 //!
-//! **Dominance of fewer crashed operations.** If a configuration was entered, another one that differs only in having used
-//! *more* crashed operations need not be: whatever order completes the second also completes the first, which has the same
-//! state and at least the same operations left. So an entry keeps the minimal sets of crashed operations it was entered
-//! with.
+//! **Dominance.** A configuration need not be entered if a visited one differs only in having used fewer crashed
+//! operations: any order that completes the new one also completes the old one. Each entry therefore stores the minimal
+//! crash sets with which it was entered.
 
 use std::hash::Hasher;
 
@@ -25,17 +23,16 @@ const END: u32 = u32::MAX;
 #[derive(Debug)]
 pub(crate) struct Memo {
     key_words: usize,
-    /// Words of an entry: those of the key and, if there are crashed operations, one for the head of its list of sets.
+    /// Words per entry: the key and, if there are crashed operations, the head of its list of crash sets.
     entry_words: usize,
     chunks: Vec<Box<[u64]>>,
     entries: usize,
     table: HashTable<u32>,
-    /// The lists: a set and the position of the next.
+    /// Linked-list nodes: a crash set and the index of the next node.
     lists: Vec<(CrashSetId, u32)>,
 }
 
 impl Memo {
-    /// An empty memo for keys of `key_words` words.
     pub fn new(key_words: usize, has_crashed: bool) -> Memo {
         Memo {
             key_words,
@@ -47,7 +44,7 @@ impl Memo {
         }
     }
 
-    /// Remembers `key` with the crashed operations `used`; `false` if it need not be searched (again).
+    /// Records `key` with the crash set `used`. Returns `false` if an equal or dominating configuration was visited.
     pub fn insert(
         &mut self,
         key: &[u64],
@@ -76,7 +73,7 @@ impl Memo {
         meter: &Meter<'_>,
     ) -> Result<(), Exhausted> {
         if self.table.len() == self.table.capacity() {
-            // The table will double, and hold the old one while it moves.
+            // The table is about to double, and holds both allocations while it does.
             meter.check_memory(2 * self.table.allocation_size())?;
         }
         if self.entries == self.chunks.len() * CHUNK {
@@ -98,7 +95,7 @@ impl Memo {
         Ok(())
     }
 
-    /// Adds a set to the list of an entry, unless a smaller one is there; takes out those that are larger.
+    /// Adds `used` to an entry's list unless a subset is there, and unlinks its supersets.
     fn insert_used(&mut self, entry: u32, used: CrashSetId, sets: &CrashSets) -> bool {
         let mut position = self.entry(entry)[self.key_words] as u32;
         let mut previous = END;
@@ -172,7 +169,7 @@ mod tests {
     use crate::budget::Budget;
 
     #[test]
-    fn a_memo_does_not_grow_over_the_limit() {
+    fn memo_stays_within_the_memory_limit() {
         let limit = 1 << 20;
         let meter = Meter::new(Budget::unlimited().with_memory_limit_bytes(limit));
         let mut account = crate::budget::Account::open(&meter);

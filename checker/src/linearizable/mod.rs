@@ -1,22 +1,25 @@
-//! [`Linearizable`]: is there one order of the operations that respects real time and that the model allows?
+//! The linearizability checker: is there a total order of the operations that respects real time and is legal in the
+//! model?
 //!
-//! The history is split into the model's independent parts (by key: locality, Herlihy and Wing 1990, theorem 1; also called
-//! P-compositionality), and each part is searched by itself, in parallel, the largest first. So that one hard part does not use up the budget
-//! of all, they take turns: each gets so many steps, and those that are not decided then begin again with more. The verdict does not depend on
-//! the number of threads or their speed: unless every part is to be checked, the first invalid part *in the order of turns, and
-//! of size within a turn,* decides; parts that come behind it are not reported, whether they happened to be finished or not, and
-//! neither are those before it that were not decided in that turn.
+//! The history is split into the model's independent partitions, usually keys (locality: Herlihy and Wing 1990, theorem
+//! 1; also called P-compositionality). Partitions are checked in parallel, largest first. They take turns so that one
+//! hard partition cannot use up the whole budget: each gets a fixed number of steps, and the undecided ones restart
+//! with more.
 //!
-//! - `parts` splits a history and puts the verdicts of its parts together.
-//! - `problem` prepares a part: the order of events, levels and slots.
-//! - `search` finds a linearization, or the furthest level, depth-first; why it may skip what it skips is proved there.
-//! - `breadth` does the same breadth-first, in order of time; `frontier` and `path` are what it keeps.
-//! - `race` lets both take turns; `domain` finds what follows from there being few states.
-//! - `erased` hides what states and calls are, so that all of the above is compiled once and not for each model.
-//! - `refine` makes an exact answer of searches that do not count the uses of all crashed operations.
-//! - `in_sequence` keeps operations of one client in sequence that touch at one time.
-//! - `explain` puts into words that there is none, whichever algorithm said so; `surviving` finds what is left of all orders.
-//! - `linearization` checks an order before it is given out.
+//! The verdict does not depend on the number or speed of threads. Unless all partitions are requested, the first
+//! invalid one in order of turn, then size, decides. Partitions after it are not reported even if they finished, and
+//! neither are earlier ones that were undecided in that turn.
+//!
+//! - `parts` splits a history and combines the verdicts.
+//! - `problem` preprocesses a partition into levels and slots.
+//! - `search` is the depth-first search, with the proof that its pruning is complete.
+//! - `breadth` is the breadth-first search; `frontier` and `path` are its data structures.
+//! - `race` interleaves the two searches; `domain` exploits small state spaces.
+//! - `refine` gets an exact answer from searches that track only some crashed operations.
+//! - `erased` erases the model's types, so that all of this is compiled once.
+//! - `in_sequence` keeps a client's operations in program order when their timestamps tie.
+//! - `linearization` replays every order found before the verdict is `valid`.
+//! - `explain`, `surviving` and `reason` build the evidence for an invalid partition.
 
 mod breadth;
 mod compiled;
@@ -64,10 +67,10 @@ use race::Turn;
 use refine::solve;
 use search::Found;
 
-/// The name of the search in verdicts.
+/// Default algorithm name in verdicts.
 const ALGORITHM: &str = "wgl";
 
-/// The checker `linearizable`, for a model of any type.
+/// The `linearizable` checker, for any [`Model`].
 pub struct Linearizable {
     pub(crate) model: Box<dyn AnyModel>,
 }
@@ -76,16 +79,16 @@ impl Linearizable {
     /// The name of this checker.
     pub const NAME: &'static str = "linearizable";
 
-    /// Linearizability with respect to `model`.
+    /// Creates a checker for `model`.
     #[must_use]
     pub fn new(model: impl Model + 'static) -> Linearizable {
         Linearizable { model: Box::new(model) }
     }
 
-    /// The verdict on a history of these operations.
+    /// Checks a history that consists of `operations`.
     ///
     /// # Errors
-    /// If an operation means nothing to the model.
+    /// Fails if the model cannot interpret an operation.
     pub fn check_operations(
         &self,
         operations: &[Operation],
@@ -94,21 +97,22 @@ impl Linearizable {
         verdict_of(&*self.model, || operations.to_vec(), context)
     }
 
-    /// Whether every operation means something to the model: what is to be known to find a model for a history.
+    /// Checks that the model can interpret every operation. Used to detect the model of a history.
     ///
     /// # Errors
-    /// The first that does not.
+    /// Returns the error for the first operation that it cannot interpret.
     pub fn knows(&self, operations: &[Operation]) -> Result<(), ModelError> {
         Operations::on(&*self.model).extend(operations)
     }
 
-    /// A check of a history that grows, within `budget`. The model is used as it is: [`Model::adapted`] would need the whole history.
+    /// Starts an incremental check of a growing history. The model is used as it is, without a look at the whole
+    /// history.
     pub fn online<'b>(&'b self, budget: Budget<'b>) -> Online<'b> {
         Online::new(&*self.model, budget)
     }
 }
 
-/// Asks for the operations again where it needs them, so that nothing holds them while they are checked.
+/// `operations` is a closure so that the list can be freed during the search and rebuilt for the explanation.
 fn verdict_of<'h>(
     model: &dyn AnyModel,
     operations: impl Fn() -> Vec<Operation<'h>>,
@@ -116,7 +120,7 @@ fn verdict_of<'h>(
 ) -> Result<CheckVerdict, ModelError> {
     let mut verdict = parts::check_operations(model, operations(), context)?;
     if verdict.validity == Validity::Invalid {
-        parts::name_writers(model, &operations(), context, &mut verdict);
+        parts::explain_reads(model, &operations(), context, &mut verdict);
     }
     Ok(verdict)
 }
@@ -131,25 +135,24 @@ impl Checker for Linearizable {
     }
 }
 
-/// What [`decide`] says of one part.
+/// The result of [`decide`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
-    /// Linearizable: the names of the operations in an order that proves it. Crashed operations stand in it where they took
-    /// effect, if they did.
+    /// A linearization, as operation IDs. It includes the crashed operations that took effect.
     Linearizable(Vec<u64>),
-    /// Not linearizable.
+    /// No linearization exists.
     NonLinearizable(Box<NonLinearizable>),
-    /// A budget ran out.
+    /// Undecided, with the reason.
     Unknown(String),
 }
 
-/// Decides one part by itself: for callers that have calls and intervals, and no history.
+/// Checks a single partition, given as calls with intervals instead of a history.
 #[must_use]
 pub fn decide<M: Model>(model: &M, intervals: &[Interval<M::Call>], context: &Context<'_>) -> Decision {
-    decided(&Operations::of(model, intervals.iter().cloned()), context)
+    decide_erased(&Operations::of(model, intervals.iter().cloned()), context)
 }
 
-pub(crate) fn decided(operations: &Operations<'_>, context: &Context<'_>) -> Decision {
+pub(crate) fn decide_erased(operations: &Operations<'_>, context: &Context<'_>) -> Decision {
     let meter = Meter::new(context.budget);
     match answer(operations, context.algorithm, &meter, Turn::unlimited(&|| true)).outcome {
         Outcome::Linearizable(order) => match linearization::verify(operations, &order) {
@@ -164,7 +167,7 @@ pub(crate) fn decided(operations: &Operations<'_>, context: &Context<'_>) -> Dec
     }
 }
 
-/// What some algorithm says of a part, not yet explained.
+/// An algorithm's result for a partition, before it is verified or explained.
 struct Answered {
     outcome: Outcome,
     algorithm: &'static str,
@@ -172,15 +175,15 @@ struct Answered {
 }
 
 enum Outcome {
-    /// An order, by position.
+    /// A linearization, as positions.
     Linearizable(Vec<u32>),
     NonLinearizable(Failure),
     Unknown(String),
-    /// Not decided within its steps.
+    /// Undecided within this turn's steps.
     TurnIsOver,
 }
 
-/// Decides a part by the algorithm that suits.
+/// Decides a partition with a polynomial algorithm if one applies, and otherwise by search.
 fn answer(operations: &Operations<'_>, algorithm: Algorithm, meter: &Meter<'_>, turn: Turn<'_>) -> Answered {
     let checked = match (algorithm, operations.class()) {
         (Algorithm::Auto, Some(class)) => polynomial::check_operations(&class, &operations.by_role(), meter),
@@ -198,10 +201,10 @@ fn answer(operations: &Operations<'_>, algorithm: Algorithm, meter: &Meter<'_>, 
     })
 }
 
-/// Decides a part by search.
+/// Decides a partition by search.
 ///
 /// # Errors
-/// If there is no room even to begin.
+/// Fails if the budget runs out during preprocessing.
 fn search(
     operations: &Operations<'_>,
     algorithm: Algorithm,
@@ -232,7 +235,7 @@ fn search(
             if let Some(level) = solved.bound
                 && !matches!(exhausted, Exhausted::Cancelled | Exhausted::Decided) =>
         {
-            // At this completion or before it: no order was found that reaches it.
+            // The violation is at or before this completion: no order that reaches it was found.
             let parts = [ExplanationPart::ShortestPrefix, ExplanationPart::LongestLinearization];
             let cut_short = parts.map(|part| CutShort { part, reason: exhausted.to_string() });
             let blocked = problem.completes_at(level);
@@ -240,7 +243,7 @@ fn search(
         }
         Found::GivenUp(Exhausted::Steps) => Outcome::TurnIsOver,
         Found::GivenUp(exhausted) => Outcome::Unknown(format!(
-            "{exhausted} with an order for {} of {} completed operations; up to {} at a time, and {} crashed",
+            "{exhausted} after linearizing {} of {} completed operations; up to {} were concurrent and {} crashed",
             solved.furthest,
             problem.completes.len(),
             problem.slots,
@@ -250,14 +253,14 @@ fn search(
     Ok(Answered { outcome, algorithm: solved.algorithm, statistics })
 }
 
-/// The evidence for a failure, and a sentence of it.
+/// Returns the evidence for a failure and a one-sentence summary.
 fn explained(operations: &Operations<'_>, failure: Failure, meter: &Meter<'_>) -> (NonLinearizable, String) {
     let (model, intervals) = operations.erased();
     explain::explain(model, &intervals, failure, meter)
 }
 
 impl Answered {
-    /// The answer of a polynomial algorithm.
+    /// Converts the result of a polynomial algorithm.
     fn of(operations: &Operations<'_>, checked: Checked) -> Answered {
         let intervals = &operations.intervals;
         let outcome = match checked.outcome {
@@ -278,8 +281,8 @@ impl Answered {
     }
 }
 
-/// Whether it is certain that `intervals` cannot be linearized, by the general search alone; `None` if the budget or `steps` run out. These
-/// are less then by what it took.
+/// Returns whether `intervals` are non-linearizable, using only the general search; `None` if the budget or `steps` run
+/// out. Subtracts the steps used from `steps`.
 pub(crate) fn is_non_linearizable(
     model: Erased<'_>,
     intervals: &[Interval<Call>],

@@ -1,4 +1,4 @@
-//! The independent parts of a history: split by the model, checked by several threads, and put together to one verdict.
+//! Splits a history into independent partitions, checks them in parallel, and combines their verdicts.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,13 +21,12 @@ use crate::model::ModelError;
 use crate::sort::sort_by_numbers;
 use crate::verdict::{CheckVerdict, Evidence, PartitionVerdict, Validity};
 
-/// With fewer operations than this the partitions are searched one after the other: threads would cost more than they give.
+/// Smaller histories are checked on one thread.
 const PARALLEL_FROM_OPERATIONS: usize = 4_000;
-/// Steps of a part in its first turn, where there are several parts; and how many times as many in each further one.
+/// Steps for each partition in the first turn, and the growth factor for later turns. A lone partition has no limit.
 const FIRST_TURN: u64 = 1 << 17;
 const TURN_GROWTH: u64 = 4;
 
-/// The verdict on a history of these operations.
 pub(super) fn check_operations(
     model: &dyn AnyModel,
     operations: Vec<Operation>,
@@ -45,19 +44,19 @@ pub(super) fn check_operations(
 
 struct Part<'m> {
     key: Option<Value>,
-    /// Those that say something.
+    /// The operations that constrain the model.
     operations: Operations<'m>,
-    /// The number of all.
+    /// Number of operations, including those that the model ignores.
     number: usize,
-    /// Operations of one client that touch at one time; none where every event has a moment of its own.
+    /// Consecutive operations of one client whose timestamps tie. Empty if events are totally ordered.
     touching: Vec<Touching>,
 }
 
-/// The parts, in order of key. Takes the operations so that they are gone when the parts are checked.
+/// Returns the partitions sorted by key. Consumes `operations` to free them before the check.
 fn split<'m>(model: &'m dyn AnyModel, operations: Vec<Operation>) -> Result<Vec<Part<'m>>, ModelError> {
     let mut parts: Vec<Part<'m>> = Vec::new();
     let mut place_of: FxHashMap<Option<Value>, usize> = FxHashMap::default();
-    // By key and client the last operation, where times decide: what else touches it.
+    // Each client's last operation on each key, to detect ties.
     let mut last: FxHashMap<(Option<Value>, &Process), u32> = FxHashMap::default();
     for operation in operations {
         let key = model.partition(&operation);
@@ -84,7 +83,7 @@ fn split<'m>(model: &'m dyn AnyModel, operations: Vec<Operation>) -> Result<Vec<
     Ok(parts)
 }
 
-/// Checks the parts, which are in order of key.
+/// Checks the partitions, which must be sorted by key.
 fn check_parts(parts: &[Part<'_>], context: &Context<'_>) -> CheckVerdict {
     let mut by_size: Vec<usize> = (0..parts.len()).collect();
     sort_by_numbers(&mut by_size, |&position| (u64::MAX - parts[position].size() as u64, 0));
@@ -105,11 +104,11 @@ fn check_parts(parts: &[Part<'_>], context: &Context<'_>) -> CheckVerdict {
             queue.steps = u64::MAX;
         }
         if total < PARALLEL_FROM_OPERATIONS || queue.by_size.len() == 1 {
-            queue.work_off();
+            queue.drain();
         } else {
             rayon::scope(|scope| {
                 for _ in 0..rayon::current_num_threads() {
-                    scope.spawn(|_| queue.work_off());
+                    scope.spawn(|_| queue.drain());
                 }
             });
         }
@@ -122,30 +121,30 @@ fn check_parts(parts: &[Part<'_>], context: &Context<'_>) -> CheckVerdict {
     combine(decided.into_iter().map(|(_, verdict)| verdict).collect(), parts.len())
 }
 
-/// The parts that are not decided, taken off one by one by the threads.
+/// The undecided partitions of one turn, shared by the worker threads.
 struct Queue<'q> {
     parts: &'q [Part<'q>],
     meter: &'q Meter<'q>,
     context: &'q Context<'q>,
-    /// Of each part in this turn.
+    /// Step limit for each partition.
     steps: u64,
-    /// Positions of the parts; the position in this list is a part's rank.
+    /// Indices into `parts`, largest first. The position in this list is the partition's rank.
     by_size: Vec<usize>,
     next_rank: AtomicUsize,
     first_invalid_rank: AtomicUsize,
-    /// By rank; none if the turn was over before.
+    /// Indexed by rank; unset if the partition ran out of steps.
     verdicts: Vec<OnceLock<PartitionVerdict>>,
 }
 
 impl<'q> Queue<'q> {
-    fn work_off(&self) {
+    fn drain(&self) {
         loop {
             let rank = self.next_rank.fetch_add(1, Ordering::Relaxed);
             if rank >= self.by_size.len() || !self.is_wanted(rank) {
                 return;
             }
             let part = &self.parts[self.by_size[rank]];
-            // A failing explanation is caught before, by itself: it does not weaken a verdict.
+            // Panics in explanations are caught separately, so that they cannot turn `invalid` into `unknown`.
             let checked = catch_unwind(AssertUnwindSafe(|| {
                 let turn = Turn { steps: self.steps, is_wanted: &|| self.is_wanted(rank) };
                 part.check_operations(self.context, self.meter, turn)
@@ -161,12 +160,12 @@ impl<'q> Queue<'q> {
         }
     }
 
-    /// Whether the part of that rank can still have a say in this turn.
+    /// Returns whether the partition of this rank can still affect the verdict.
     fn is_wanted(&self, rank: usize) -> bool {
         self.context.all || rank <= self.first_invalid_rank.load(Ordering::Relaxed)
     }
 
-    /// Adds what was decided in this turn, with the positions of the parts; the rest, unless the check is decided.
+    /// Moves this turn's verdicts to `decided`. Returns the queue for the next turn, or `None` if the check is decided.
     fn after_turn(self, decided: &mut Vec<(usize, PartitionVerdict)>) -> Option<Queue<'q>> {
         let decided_at = self.first_invalid_rank.into_inner();
         let mut rest = Vec::new();
@@ -188,26 +187,26 @@ impl<'q> Queue<'q> {
     }
 }
 
-/// The verdict of the whole check from those of its partitions, which are in order of key.
-pub(super) fn combine(partitions: Vec<PartitionVerdict>, partitions_in_all: usize) -> CheckVerdict {
+/// Combines the verdicts of the partitions, which must be sorted by key.
+pub(super) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckVerdict {
     let validity = partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
-    let not_checked = partitions_in_all - partitions.len();
-    let reason = reason_of_all(&partitions, not_checked);
+    let not_checked = total - partitions.len();
+    let reason = summarize(&partitions, not_checked);
     let numbers = vec![
         ("operations", partitions.iter().map(|p| p.operations).sum::<u64>().into()),
-        ("partitions", partitions_in_all.into()),
+        ("partitions", total.into()),
         ("partitions-not-checked", not_checked.into()),
     ];
     CheckVerdict { partitions, ..CheckVerdict::new(Linearizable::NAME, validity, reason, numbers) }
 }
 
-/// The reason of the first of the gravest partitions, and how many others there are.
-fn reason_of_all(partitions: &[PartitionVerdict], not_checked: usize) -> String {
+/// Returns the reason of the first partition with the worst validity, followed by counts of the others.
+fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
     let validity = partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
-    let mut gravest = partitions.iter().filter(|partition| partition.validity == validity);
-    let (Some(first), true) = (gravest.next(), validity != Validity::Valid) else { return String::new() };
+    let mut worst = partitions.iter().filter(|partition| partition.validity == validity);
+    let (Some(first), true) = (worst.next(), validity != Validity::Valid) else { return String::new() };
     let keys = |number: usize| if number == 1 { "key is" } else { "keys are" };
-    let others = match gravest.count() {
+    let others = match worst.count() {
         0 => String::new(),
         more if validity == Validity::Invalid => format!(" {more} more {} not linearizable.", keys(more)),
         more => format!(" {more} more {} undecided.", keys(more)),
@@ -222,19 +221,19 @@ fn reason_of_all(partitions: &[PartitionVerdict], not_checked: usize) -> String 
     format!("{key}{}{end}{others}{rest}", first.reason)
 }
 
-/// `Key 3 is not linearizable: …`.
-fn in_subject(key: Option<&Value>, reason: &str) -> String {
+/// Prefixes a generic reason with the partition that it is about.
+fn with_subject(key: Option<&Value>, reason: &str) -> String {
     match key {
         Some(key) => format!("Key {key} is not linearizable: {reason}"),
         None => format!("The history is not linearizable: {reason}"),
     }
 }
 
-/// The most partitions of which the reason is looked for in the history.
+/// Maximum number of partitions that get a detailed reason.
 const REASONS_LIMIT: usize = 20;
 
-/// Says of reads of registers what was possible and who wrote what was read, as far as the history shows it.
-pub(super) fn name_writers(
+/// Replaces the generic reason with a specific one for wrong reads of registers and sets.
+pub(super) fn explain_reads(
     model: &dyn AnyModel,
     operations: &[Operation],
     context: &Context<'_>,
@@ -248,20 +247,21 @@ pub(super) fn name_writers(
         let Some(Evidence::NonLinearizable(proof)) = partition.evidence.first_mut() else { continue };
         let is_it = |operation: &&Operation| operation.invoke_index() == proof.operation;
         let Some(key) = operations.iter().find(is_it).map(|read| model.partition(read)) else { continue };
-        let of_it: Vec<Operation> =
+        let of_key: Vec<Operation> =
             operations.iter().filter(|operation| model.partition(operation) == key).copied().collect();
         let reason = match &class {
-            Class::Register { initial } => reason::of_read(&of_it, initial, proof),
-            Class::Set => reason::of_members(&of_it, proof),
+            Class::Register { initial } => reason::of_read(&of_key, initial, proof),
+            Class::Set => reason::of_members(&of_key, proof),
             _ => None,
         };
         if let Some(reason) = reason {
-            partition.reason = in_subject(key.as_ref(), &reason.text);
+            let place = key.map_or_else(String::new, |key| format!(" on key {key}"));
+            partition.reason = format!("{}{place}: {}", reason.anomaly, reason.text);
             proof.headline = reason.headline;
         }
     }
-    let in_all = verdict.statistics.get("partitions-not-checked").and_then(serde_json::Value::as_u64);
-    verdict.reason = reason_of_all(&verdict.partitions, in_all.unwrap_or(0) as usize);
+    let not_checked = verdict.statistics.get("partitions-not-checked").and_then(serde_json::Value::as_u64);
+    verdict.reason = summarize(&verdict.partitions, not_checked.unwrap_or(0) as usize);
 }
 
 impl Part<'_> {
@@ -269,7 +269,7 @@ impl Part<'_> {
         self.operations.intervals.len()
     }
 
-    /// `None` if the turn is over before it is decided.
+    /// Returns `None` if the turn ends before the partition is decided.
     fn check_operations(
         &self,
         context: &Context<'_>,
@@ -313,7 +313,7 @@ impl Part<'_> {
             }
             Outcome::NonLinearizable(failure) => {
                 let (evidence, reason) = explained(operations, failure, meter);
-                let mut verdict = self.verdict(Validity::Invalid, in_subject(self.key.as_ref(), &reason));
+                let mut verdict = self.verdict(Validity::Invalid, with_subject(self.key.as_ref(), &reason));
                 verdict.evidence.push(Evidence::NonLinearizable(evidence));
                 verdict
             }

@@ -1,8 +1,8 @@
-//! [`Paths`]: how the configurations of a breadth-first search came about, and the order that one of them stands for.
+//! The paths of the breadth-first search, and their reconstruction as orders.
 //!
-//! Only steps that change the state are kept, each with the level at which it was taken, in a tree that the configurations
-//! share. What no configuration needs any more is thrown away now and then, so that the memory follows the length of the
-//! history and the differences of the few that survive.
+//! Only non-pure steps are stored, each with its level, in a tree that all configurations share. Unreferenced steps are
+//! garbage-collected periodically, so memory is linear in the history plus the differences between the surviving
+//! configurations.
 
 use super::breadth::Facts;
 use super::compiled::{Compiled, REFUSED, StateId};
@@ -11,23 +11,23 @@ use super::problem::{NONE, Problem};
 use super::search::Taken;
 use crate::budget::{Exhausted, Pace};
 
-/// A step, by number; [`Paths::ROOT`] is none.
+/// Index of a step, or [`Paths::ROOT`] for the empty path.
 pub(crate) type PathId = u32;
 
 #[derive(Clone, Copy, Debug)]
 struct Step {
     before: PathId,
     taken: Taken,
-    /// The level of the search at the time.
+    /// The level at which it was taken.
     level: u32,
-    /// An operation that may stand directly before this one, which forgets it; or [`NONE`].
-    forgotten: u32,
+    /// An operation that may be hidden directly before this blind write, or [`NONE`].
+    hidden: u32,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Paths {
     steps: Vec<Step>,
-    /// The number of steps at which to throw away.
+    /// The size that triggers the next collection.
     collect_at: usize,
 }
 
@@ -35,17 +35,17 @@ impl Paths {
     pub const ROOT: PathId = u32::MAX;
     const COLLECT_FROM: usize = 1 << 16;
 
-    pub fn push(&mut self, before: PathId, taken: Taken, level: u32, forgotten: u32) -> PathId {
-        append(&mut self.steps, Step { before, taken, level, forgotten });
+    pub fn push(&mut self, before: PathId, taken: Taken, level: u32, hidden: u32) -> PathId {
+        append(&mut self.steps, Step { before, taken, level, hidden });
         u32::try_from(self.steps.len() - 1).expect("fewer than 2^32 steps fit in memory")
     }
 
-    /// Whether it is time for [`Paths::collect`].
+    /// Returns whether [`Paths::collect`] is due.
     pub fn is_full(&self) -> bool {
         self.steps.len() >= self.collect_at.max(Self::COLLECT_FROM)
     }
 
-    /// Throws away the steps that lead to none of `ends`, and renumbers those.
+    /// Drops the steps that lead to none of `ends`, and updates `ends`.
     pub fn collect(&mut self, ends: Vec<&mut PathId>) {
         let mut number = vec![NONE; self.steps.len()];
         for end in &ends {
@@ -91,8 +91,8 @@ impl Paths {
         steps
     }
 
-    /// An order from `start` that reaches `level` by the steps to `end`: these, the pure operations where they are legal, and
-    /// the forgotten ones where they do not matter.
+    /// Reconstructs an order from `start` to `level`: the steps up to `end`, with pure operations inserted where they
+    /// are legal and hidden ones directly before a blind write.
     pub fn order(
         &self,
         start: &Start,
@@ -112,8 +112,8 @@ impl Paths {
         }
         let mut before: Vec<Before> = vec![Before::default(); steps.len() + 1];
         for (at, step) in steps.iter().enumerate().rev() {
-            if step.forgotten != NONE && !std::mem::replace(&mut placed[step.forgotten as usize], true) {
-                before[at].forgotten.push(step.forgotten);
+            if step.hidden != NONE && !std::mem::replace(&mut placed[step.hidden as usize], true) {
+                before[at].hidden.push(step.hidden);
             }
         }
         let arrived =
@@ -128,7 +128,8 @@ impl Paths {
             if placed[number] {
                 continue;
             }
-            // It may stand before these steps: it is invoked by then, and those before them were taken by its completion.
+            // The positions that real time allows: after its invocation, and with all earlier steps taken before its
+            // completion.
             let mut visited = 0;
             let mut places = (from..=steps.len())
                 .take_while(|&at| at == from || steps[at - 1].level <= entry.level)
@@ -136,18 +137,18 @@ impl Paths {
             if compiled.is_pure(entry.call) {
                 let place = places.find(|&at| compiled.step(states[at], entry.call) != REFUSED);
                 before[place.unwrap_or(0)].pure.extend(place.map(|_| number as u32));
-            } else if facts.overwriting[entry.call as usize] {
+            } else if facts.blind_writes[entry.call as usize] {
                 let place = places.find(|&at| {
                     let step = steps.get(at).filter(|step| step.level <= entry.level);
-                    step.is_some_and(|step| facts.forgets(step.taken, problem))
+                    step.is_some_and(|step| facts.is_blind_write(step.taken, problem))
                 });
-                before[place.unwrap_or(0)].forgotten.extend(place.map(|_| number as u32));
+                before[place.unwrap_or(0)].hidden.extend(place.map(|_| number as u32));
             }
             pace.work(visited)?;
         }
         let mut order = Vec::new();
-        for (at, Before { pure, forgotten }) in before.into_iter().enumerate() {
-            order.extend(pure.into_iter().chain(forgotten).map(Taken::Entry));
+        for (at, Before { pure, hidden }) in before.into_iter().enumerate() {
+            order.extend(pure.into_iter().chain(hidden).map(Taken::Entry));
             order.extend(steps.get(at).map(|step| step.taken));
         }
         while matches!(order.last(), Some(Taken::Crashed(_))) {
@@ -157,23 +158,23 @@ impl Paths {
     }
 }
 
-/// Where paths begin: a state, and operations that are done there.
+/// The start of all paths: a state, and the operations already done.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Start {
     pub state: StateId,
     pub done: Vec<u32>,
 }
 
-/// What stands directly before a step, besides the steps before it.
+/// The operations inserted directly before a step.
 #[derive(Clone, Debug, Default)]
 struct Before {
-    /// First, what changes nothing.
+    /// Placed first.
     pure: Vec<u32>,
-    /// Then, what the step forgets; the one that does not forget the state itself is the first of these.
-    forgotten: Vec<u32>,
+    /// Placed next, and overwritten by the step. At most one is not a blind write, and it comes first.
+    hidden: Vec<u32>,
 }
 
-/// The states before the first step and after each.
+/// Returns the state before the first step and after each step.
 fn states(
     start: StateId,
     steps: &[Step],

@@ -1,22 +1,21 @@
-//! [`Problem`]: one partition of a history as a search wants it: levels, slots and groups of crashed calls.
+//! Preprocesses a partition for the searches: levels, slots and groups of crashed calls.
 //!
-//! **Order.** Intervals are closed: the ends of a partition's intervals are put in order, and at one moment invocations come before
-//! completions, so that operations which touch are concurrent. In a history whose recorded order decides, every event has a moment of its
-//! own and nothing touches; where only times are known, a tie is one that the clock cannot tell. Ends of one kind at one moment stand in
-//! the order of their indices; nothing but the choice among equals depends on that.
+//! **Order.** Intervals are closed. Their endpoints are sorted by time, with invocations before completions at a tie,
+//! so operations that touch are concurrent. Ties occur only in histories ordered by timestamps. Remaining ties are
+//! broken by event index, which affects only the choice among equally good answers.
 //!
-//! **Levels.** The completions are numbered 0, 1, … in this order. A search is *at level k* when the operations of all
-//! completions before number k are linearized and that of number k is not. At level k exactly the operations invoked
-//! before completion k may be linearized, for anything invoked later must come after it.
+//! **Levels.** Completions are numbered 0, 1, … in this order. A search is *at level k* when the operations of all
+//! earlier completions are linearized and that of completion k is not. At level k, exactly the operations invoked
+//! before completion k may be linearized.
 //!
-//! **Slots.** Of those, the ones that complete before k are linearized, so what a configuration has to remember is one bit
-//! for each operation *in flight*: invoked before completion k, and not completed before it. There are never more of them
-//! than clients that are busy at the same time. Each gets a slot when it is invoked, the lowest that is free, and gives it
-//! back when it completes. Hence a configuration has a few words, however long the history is or some operation in it.
+//! **Slots.** A configuration therefore needs only one bit for each operation *in flight*: invoked before completion k
+//! and not completed before it. An operation takes the lowest free slot when it is invoked and releases it when it
+//! completes. The size of a configuration depends on the concurrency, not on the length of the history or of any
+//! operation.
 //!
-//! **Crashed calls** would be in flight for ever. They keep no slots: equal ones are interchangeable apart from when they
-//! were invoked, so a configuration has only to count how many of each group it used. Of a set it is also known which operations can
-//! observe them: without one in flight, there is no need to use them yet.
+//! **Crashed calls** would be in flight forever, so they get no slots. Equal ones are interchangeable except for their
+//! invocation times, and a configuration only counts how many of each group it has used. For sets, a group also records
+//! which calls can observe it: it need not be used until one of them is in flight.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -35,30 +34,30 @@ use crate::model::{Model, ModelError};
 /// A call with its closed interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interval<C> {
-    /// What was called, with what result.
+    /// The call, including its result.
     pub call: C,
-    /// Index of the invocation: the name of the operation.
+    /// The operation's ID: the index of its invocation.
     pub operation: u64,
-    /// The moment of its invocation: a number to compare with others, as in [`labrys_history::Operation::invoked_at`].
+    /// Time of the invocation, as in [`labrys_history::Operation::invoked_at`].
     pub invoked_at: u64,
-    /// How it ended; `None` if it crashed: it may then take effect at any time after its invocation, or never.
+    /// The completion. `None` if the operation crashed: it may take effect at any time after its invocation, or never.
     pub completed: Option<Completed>,
 }
 
 /// The end of an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Completed {
-    /// The moment of its completion.
+    /// Time of the completion.
     pub at: u64,
     /// Index of the completing event.
     pub index: u64,
 }
 
 impl<C> Interval<C> {
-    /// What `operation` of a history is to `model`; `None` if it says nothing.
+    /// Interprets `operation` with `model`. Returns `None` if the model ignores it.
     ///
     /// # Errors
-    /// If the model does not know the operation.
+    /// Fails if the model cannot interpret the operation.
     pub fn of<M: Model<Call = C>>(
         model: &M,
         operation: &Operation,
@@ -67,7 +66,7 @@ impl<C> Interval<C> {
         Ok(call.map(|(is_completed, call)| Interval::without_call(operation, is_completed).with(call)))
     }
 
-    /// The same interval of another call.
+    /// Returns this interval with another call.
     pub(crate) fn with<D>(&self, call: D) -> Interval<D> {
         let Interval { operation, invoked_at, completed, .. } = *self;
         Interval { call, operation, invoked_at, completed }
@@ -75,7 +74,7 @@ impl<C> Interval<C> {
 }
 
 impl Interval<()> {
-    /// `is_completed`: whether the operation took effect by its completion, if that says so itself.
+    /// `is_completed`: whether the model says that the operation took effect. An `info` completion overrides it.
     fn without_call(operation: &Operation, is_completed: bool) -> Interval<()> {
         let is_completed = is_completed && !matches!(operation.completion(), Completion::Info { .. });
         let end = operation.completed_at().zip(operation.completion().index()).filter(|_| is_completed);
@@ -97,38 +96,39 @@ pub(crate) struct Entry {
     pub call: CallId,
     /// Its bit in a configuration.
     pub slot: u32,
-    /// The number of its completion: the level that it holds up.
+    /// The number of its completion.
     pub level: u32,
-    /// Who had the slot before, or [`NONE`].
+    /// The previous entry in this slot, or [`NONE`].
     pub displaced: u32,
 }
 
-/// Crashed operations with one and the same call.
+/// Crashed operations with equal calls.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub call: CallId,
-    /// The level from which each is there, ascending.
+    /// The level at which each is invoked, ascending.
     pub arrivals: Vec<u32>,
     /// The positions of their intervals, in the same order.
     pub positions: Vec<u32>,
-    /// For each call whether it can observe what they do; `None` if that is not known.
+    /// For each call, whether it can observe their effect; `None` if unknown.
     pub observers: Option<Vec<bool>>,
 }
 
-/// A partition, prepared: its calls, and when its operations are in flight.
+/// A preprocessed partition.
 #[derive(Debug, Default)]
 pub(crate) struct Problem {
     pub calls: Calls,
     /// The operations that completed, in order of invocation.
     pub entries: Vec<Entry>,
-    /// By entry, the position of its interval.
+    /// The position of each entry's interval.
     pub positions: Vec<u32>,
+    /// The entry that completes at each level.
     pub completes: Vec<u32>,
     /// The entries that arrive at level k are `arrivals[k]..arrivals[k + 1]`.
     pub arrivals: Vec<u32>,
-    /// Number of slots: the most operations in flight at one time, crashed ones aside.
+    /// Maximum number of operations in flight, not counting crashed ones.
     pub slots: usize,
-    /// Crashed operations by call, in order of the first arrival.
+    /// Sorted by first arrival.
     pub groups: Vec<Group>,
 }
 
@@ -137,7 +137,7 @@ impl Problem {
         self.groups.iter().map(|group| group.arrivals.len()).sum()
     }
 
-    /// The levels from which the crashed operations of those groups are there that are not `counted`, ascending.
+    /// Returns the sorted arrival levels of the crashed operations whose groups are not `counted`.
     pub fn uncounted_arrivals(&self, counted: &[bool]) -> Vec<u32> {
         let uncounted = self.groups.iter().zip(counted).filter(|&(_, &is_counted)| !is_counted);
         let mut arrivals: Vec<u32> =
@@ -153,7 +153,7 @@ impl Problem {
         }
     }
 
-    /// The positions of the intervals that a path linearizes.
+    /// Returns the positions of the intervals that `path` linearizes.
     pub fn order(&self, path: &[Taken]) -> Vec<u32> {
         let mut used = vec![0; self.groups.len()];
         let position = |taken: &Taken| match *taken {
@@ -166,32 +166,32 @@ impl Problem {
         path.iter().map(position).collect()
     }
 
-    /// The position of the interval whose completion ends a level.
+    /// Returns the position of the interval whose completion ends `level`.
     pub fn completes_at(&self, level: u32) -> u32 {
         self.positions[self.completes[level as usize] as usize]
     }
 
-    /// The slots of those operations of which `is_one` is true, by the position of the interval.
-    pub fn slots_of<const W: usize>(&self, is_one: impl Fn(u32) -> bool) -> Bits<W> {
+    /// Returns the slots of the operations whose positions satisfy the predicate.
+    pub fn slots_of<const W: usize>(&self, is_selected: impl Fn(u32) -> bool) -> Bits<W> {
         let mut slots = [0; W];
         for (entry, &position) in self.entries.iter().zip(&self.positions) {
-            if is_one(position) {
+            if is_selected(position) {
                 set(&mut slots, entry.slot);
             }
         }
         slots
     }
 
-    /// Bytes held, without what calls own on the heap.
+    /// Returns the approximate size, excluding heap memory owned by calls.
     pub fn bytes(&self) -> usize {
         self.entries.len() * (size_of::<Entry>() + 4 + 8) + self.calls.calls.len() * (size_of::<Call>() + 1)
     }
 
-    /// Prepares `intervals`, in any order. Crashed calls that the model says are pure change nothing and were answered to
-    /// nobody: they are left out. O(n log n).
+    /// Preprocesses `intervals`, which may be in any order. Pure crashed calls constrain nothing and are dropped. O(n
+    /// log n).
     ///
     /// # Errors
-    /// If there is no room for it, or no time.
+    /// Fails if the budget runs out.
     pub fn new(
         model: Erased<'_>,
         intervals: &[Interval<Call>],
@@ -217,7 +217,7 @@ impl Problem {
         Ok(problem)
     }
 
-    /// Notes which calls can observe the crashed changes of a set: a search uses these only for such a call.
+    /// Fills in [`Group::observers`] if the model is a set.
     fn find_observers(&mut self, model: Erased<'_>) {
         let pairs = self.groups.len() * self.calls.calls.len();
         if pairs == 0 || pairs > OBSERVERS_LIMIT || model.class() != Some(Class::Set) {
@@ -231,7 +231,7 @@ impl Problem {
         }
     }
 
-    /// Passes over the ends of the intervals once.
+    /// Assigns levels, slots and groups in one pass over the endpoints.
     fn sweep(
         &mut self,
         intervals: &[Interval<Call>],
@@ -284,10 +284,10 @@ impl Problem {
     }
 }
 
-/// The most pairs of a group and a call that are looked at for [`Group::observers`].
+/// Maximum number of (group, call) pairs for which [`Group::observers`] is computed.
 const OBSERVERS_LIMIT: usize = 1 << 18;
 
-/// Whether this change of a set can be what makes a call legal.
+/// Returns whether `change` can make a call with `role` legal.
 fn can_observe(role: Role<'_>, change: Role<'_>) -> bool {
     match (change, role) {
         (Role::Insert(value), Role::Contains(other, is_there)) => is_there && value == other,
@@ -298,10 +298,10 @@ fn can_observe(role: Role<'_>, change: Role<'_>) -> bool {
     }
 }
 
-/// About what preparing takes for each operation besides what is kept: its two ends, its call's number and its entry's.
+/// Approximate peak memory of preprocessing, per operation.
 const BYTES_PER_OPERATION: usize = 2 * size_of::<End>() + 2 * size_of::<u32>() + size_of::<Entry>() + 12;
 
-/// One end of an interval, in the order of the sweep.
+/// An endpoint of an interval. The derived order is that of the sweep.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct End {
     at: u64,

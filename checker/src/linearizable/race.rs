@@ -1,12 +1,11 @@
-//! [`race`]: the depth-first and the breadth-first search in competition.
+//! Interleaves the depth-first and the breadth-first search.
 //!
-//! They take turns, each for as many steps as the other, and longer every time. So the one that would end first costs little
-//! more than twice its own steps; and since turns are counted in steps and not in time, the same one wins on every machine, and
-//! the verdict with all its evidence is the same. (Two threads would gain a factor of two for one partition alone, at the price of a
-//! verdict that depends on the machine; the threads have other partitions to search.)
+//! The searches alternate in turns of growing length, so the total cost is little more than twice that of the faster
+//! one. Turns are counted in steps, not time: the same search wins on every machine, with the same evidence. Two
+//! threads would gain at most a factor of two and make the evidence nondeterministic.
 //!
-//! The depth-first search soon finds an order where there are many; the breadth-first search is not deceived by
-//! a bad choice far back, and its memory follows the concurrency.
+//! The depth-first search is fast when there are many linearizations. The breadth-first search does not suffer from a
+//! bad early choice, and its memory depends on the concurrency rather than the length of the history.
 
 use super::breadth::Breadth;
 use super::domain::furthest_level;
@@ -15,22 +14,22 @@ use super::problem::Problem;
 use super::search::{Found, Search, Taken};
 use crate::budget::{Account, Exhausted, Meter};
 
-/// How long a search may go on.
+/// Limits on one run of a search.
 #[derive(Clone, Copy)]
 pub(crate) struct Turn<'w> {
-    /// Configurations entered and steps tried.
+    /// Maximum number of configurations entered and steps tried.
     pub steps: u64,
-    /// Asked now and then.
+    /// Polled periodically; the search stops when it returns `false`.
     pub is_wanted: &'w dyn Fn() -> bool,
 }
 
 impl<'w> Turn<'w> {
-    /// One that only the budget ends.
+    /// Returns a turn without a step limit.
     pub fn unlimited(is_wanted: &'w dyn Fn() -> bool) -> Turn<'w> {
         Turn { steps: u64::MAX, is_wanted }
     }
 
-    /// What a search holds in this turn.
+    /// Opens a memory account that also polls `is_wanted`.
     pub fn account<'m>(&self, meter: &'m Meter<'m>) -> Account<'m>
     where
         'w: 'm,
@@ -38,19 +37,19 @@ impl<'w> Turn<'w> {
         Account::while_wanted(meter, self.is_wanted)
     }
 
-    /// The same after so many steps.
+    /// Returns what remains of the turn after `steps`.
     pub fn after(self, steps: u64) -> Self {
         Turn { steps: self.steps.saturating_sub(steps), ..self }
     }
 }
 
-/// Which search decides. The verdict is the same; time and memory are not.
+/// The choice of algorithm. It affects time and memory, not the verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Algorithm {
-    /// What suits: a polynomial algorithm where there is one, and both searches in competition otherwise.
+    /// A polynomial algorithm if one applies, otherwise [`Algorithm::General`].
     #[default]
     Auto,
-    /// Both searches in competition, whatever else there is.
+    /// The depth-first and the breadth-first search, interleaved.
     General,
     /// The depth-first search alone.
     DepthFirst,
@@ -58,65 +57,65 @@ pub enum Algorithm {
     BreadthFirst,
 }
 
-/// Configurations in the first turn of the depth-first search, for each operation and in any case.
+/// Length of the first turn: configurations per operation, and a constant.
 const FIRST_TURN: (u64, u64) = (4, 10_000);
-/// When it is known that nothing gets past a level: steps for finding an order that reaches it.
+/// Step limit for finding an order that reaches a level known to be an upper bound.
 const STEPS_TO_KNOWN_LEVEL: u64 = 1 << 19;
 
-/// The names of the searches in verdicts.
+/// Algorithm names in verdicts.
 pub(crate) const DEPTH_FIRST: &str = "wgl";
 pub(crate) const BREADTH_FIRST: &str = "breadth-first";
 
-/// An answer, and what it took.
+/// The result of a search, with statistics.
 pub(crate) struct Solved {
     pub found: Found,
-    /// The search that had it.
+    /// The search that finished first.
     pub algorithm: &'static str,
-    /// Configurations entered, or steps tried, by both.
+    /// Configurations entered or steps tried, summed over both searches.
     pub configurations: u64,
     /// The furthest level that was reached.
     pub furthest: u32,
-    /// A level that nothing gets past, if one is known: then there is no linearization, even if the search for an order that reaches this
-    /// level was given up.
+    /// An upper bound on the reachable level, if one is known. It proves that no linearization exists, even if the
+    /// search gave up.
     pub bound: Option<u32>,
-    /// How many races it took.
+    /// Number of refinement rounds.
     pub rounds: usize,
     pub peak_bytes: usize,
 }
 
 trait Runner {
-    /// `None` if there is no answer yet.
+    /// Returns `None` if the search has not finished after `steps`.
     fn run(&mut self, steps: u64, account: &mut Account<'_>) -> Option<Found>;
     fn steps(&self) -> u64;
     fn furthest(&self) -> u32;
 }
 
-/// The depth-first search, and again with lower aims until the furthest level is known.
-struct Aimed<'r> {
+/// A depth-first search that restarts with lower targets until it knows the furthest reachable level.
+struct Targeted<'r> {
     model: Erased<'r>,
     problem: &'r Problem,
     counted: &'r [bool],
     search: Search<'r>,
-    /// Configurations of the searches before this one.
+    /// Configurations entered by earlier restarts.
     spent: u64,
-    /// The furthest level that one of them reached, with the order.
+    /// The furthest level reached so far, with its order.
     reached: Option<(u32, Vec<Taken>)>,
-    /// How far beyond that the next one aims.
+    /// Distance from `reached` to the next target.
     stride: u32,
-    /// A level that nothing reaches.
+    /// A level known to be unreachable.
     beyond: u32,
 }
 
-impl Runner for Aimed<'_> {
+impl Runner for Targeted<'_> {
     fn run(&mut self, steps: u64, account: &mut Account<'_>) -> Option<Found> {
         let until = self.steps().saturating_add(steps);
         loop {
             let left = until.saturating_sub(self.steps());
             let found = self.search.run(left, account)?;
             let Found::Nothing { level, longest } = found else { return Some(found) };
-            let aim = self.search.aim;
-            let is_at_aim = level >= aim;
-            if !is_at_aim && !self.search.has_left {
+            let target = self.search.target;
+            let is_at_target = level >= target;
+            if !is_at_target && !self.search.has_pruned {
                 return Some(Found::Nothing { level, longest });
             }
             if self.reached.as_ref().is_none_or(|&(reached, _)| reached < level) {
@@ -124,13 +123,13 @@ impl Runner for Aimed<'_> {
             }
             let reached = self.reached.as_ref().map_or(0, |&(reached, _)| reached);
             (self.stride, self.beyond) =
-                if is_at_aim { (2 * self.stride, self.beyond) } else { (1, self.beyond.min(aim)) };
+                if is_at_target { (2 * self.stride, self.beyond) } else { (1, self.beyond.min(target)) };
             if reached + 1 >= self.beyond {
                 return self.reached.take().map(|(level, longest)| Found::Nothing { level, longest });
             }
-            let aim = reached + self.stride.min((self.beyond - reached) / 2).max(1);
+            let target = reached + self.stride.min((self.beyond - reached) / 2).max(1);
             self.spent += self.search.configurations;
-            self.search = Search::new(self.model, self.problem, self.counted).stopping_at(aim).aiming_at(aim);
+            self.search = Search::new(self.model, self.problem, self.counted).stopping_at(target).with_target(target);
         }
     }
 
@@ -157,14 +156,15 @@ impl<const W: usize> Runner for Breadth<'_, W> {
     }
 }
 
-/// A search with what it holds of the budget.
+/// A search with its memory account.
 struct Lane<'r> {
     name: &'static str,
     runner: Box<dyn Runner + 'r>,
     account: Account<'r>,
 }
 
-/// Searches `problem` with the crashed operations that are `counted`, stopping at `bound` if nothing reaches further.
+/// Searches `problem`, tracking the `counted` groups of crashed operations. `bound` is a known upper bound on the
+/// reachable level.
 pub(crate) fn race(
     model: Erased<'_>,
     problem: &Problem,
@@ -177,7 +177,7 @@ pub(crate) fn race(
     let breadth_first = || breadth_first(model, problem, counted, bound, limit.account(meter));
     let mut turn = FIRST_TURN.0 * problem.entries.len() as u64 + FIRST_TURN.1;
     let (mut steps, mut furthest, mut peak_bytes) = (0, 0, 0);
-    // Whose turn it is stands last. The breadth-first search is not even prepared before the first turn of the other is over.
+    // The last lane runs next. The breadth-first search is not built until the first turn is over.
     let mut lanes: Vec<Lane<'_>> = Vec::new();
     if algorithm == Algorithm::BreadthFirst {
         lanes.extend(breadth_first());
@@ -186,12 +186,12 @@ pub(crate) fn race(
     if lanes.is_empty() {
         let search = Search::new(model, problem, counted);
         let search = match bound {
-            Some(level) => search.stopping_at(level).aiming_at(level),
+            Some(level) => search.stopping_at(level).with_target(level),
             None => search,
         };
         let beyond = bound.map_or(problem.completes.len() as u32, |level| level + 1);
         let runner =
-            Box::new(Aimed { model, problem, counted, search, spent: 0, reached: None, stride: 1, beyond });
+            Box::new(Targeted { model, problem, counted, search, spent: 0, reached: None, stride: 1, beyond });
         lanes.push(Lane { name: DEPTH_FIRST, runner, account: limit.account(meter) });
     }
     let mut is_bounded = bound.is_some();
@@ -224,7 +224,7 @@ pub(crate) fn race(
                 }
                 turn += turn / 2;
             }
-            // What it held is free now for the other.
+            // Drop this lane, which frees its memory for the other one.
             Some(Found::GivenUp(Exhausted::Memory(_))) if !lanes.is_empty() => steps += lane.runner.steps(),
             Some(found) => {
                 steps += lane.runner.steps() + lanes.iter().map(|lane| lane.runner.steps()).sum::<u64>();
@@ -235,8 +235,8 @@ pub(crate) fn race(
     }
 }
 
-/// The breadth-first search with one word of slots or with eight, unless that is not enough. Each width is compiled for itself, and more
-/// than 64 operations on one key are seldom in flight at a time.
+/// Builds the breadth-first search with one or eight words of slots; `None` if there are more than 512. Each width is
+/// monomorphized, and more than 64 concurrent operations on one key are rare.
 fn breadth_first<'r>(
     model: Erased<'r>,
     problem: &'r Problem,

@@ -1,11 +1,12 @@
-//! Why a read is wrong, in words. Of a register: what it returned, what was possible, and which operation wrote what it returned.
+//! Explains a wrong read of a register or a set: the anomaly, the possible values, and the writer of the value
+//! returned.
 //!
-//! This looks at the history and not at the search, because a failed write is not part of any search: the model leaves it out.
+//! This works on the history rather than on the search, which never sees failed writes.
 //!
-//! **What was possible.** A read returns the initial value, or the value of a write that began before the read ended. It cannot return a
-//! value that was certainly overwritten: another write began after the first had ended, and ended before the read began. The values that
-//! remain are all that real time allows. If the returned value was there earlier, the text names the write that the read missed. If real time
-//! allows the value, the text names an operation that shows a newer one. If there is none, it names a state that was possible.
+//! A read may return the initial value, or the value of a write invoked before the read completed, unless that value
+//! was certainly overwritten: another write ran entirely between the two. If real time rules out the value, the text
+//! names the write that the read missed. Otherwise it names an operation that had already seen a newer value or,
+//! failing that, a state that was possible.
 
 use std::fmt::Write as _;
 
@@ -15,10 +16,13 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::models::elements;
 use crate::verdict::NonLinearizable;
 
-/// Number of possible values that are named.
+/// Maximum number of possible values to list.
 const VALUES_LIMIT: usize = 4;
 
-/// What an operation may leave in a register.
+const STALE_READ: &str = "Stale read";
+const NON_LINEARIZABLE_READ: &str = "Non-linearizable read";
+
+/// An operation that may write a register, and its value.
 struct Written<'h> {
     operation: &'h Operation<'h>,
     value: &'h Value,
@@ -39,12 +43,12 @@ impl<'h> Written<'h> {
         self.operation.completion().kind()
     }
 
-    /// Whether it certainly took effect before `at`.
+    /// Returns whether it certainly took effect before `at`.
     fn is_done_before(&self, at: u64) -> bool {
         self.outcome() == EventKind::Ok && self.operation.completed_at().is_some_and(|ended| ended < at)
     }
 
-    /// `write 4`, `cas 2 → 4`, `delete`.
+    /// Describes the call: `write 4`, `cas 2 → 4`, `delete`.
     fn call(&self) -> String {
         match (self.operation.f(), self.operation.value().as_sequence()) {
             ("cas", Some([expected, new])) => format!("cas {expected} → {new}"),
@@ -58,7 +62,7 @@ fn is_read(operation: &Operation) -> bool {
     matches!(operation.f(), "read" | "r" | "get")
 }
 
-/// A value that the register certainly held at some moment of the operation.
+/// Returns a value that the register certainly held at some point during the operation.
 fn held<'h>(operation: &'h Operation<'h>) -> Option<&'h Value> {
     match operation.completion() {
         Completion::Ok { value, .. } if is_read(operation) => Some(value),
@@ -67,85 +71,95 @@ fn held<'h>(operation: &'h Operation<'h>) -> Option<&'h Value> {
     }
 }
 
-/// `#1258 (process 18)`.
+/// Formats an operation as `#1258 (process 18)`.
 fn named(operation: &Operation) -> String {
     format!("#{} (process {})", operation.invoke_index(), operation.process())
 }
 
 pub(super) struct Reason {
+    /// `Stale read`.
+    pub anomaly: &'static str,
     /// `#1258 read 4 instead of 1`.
     pub headline: String,
-    /// `#1258 (process 18) read 4, although write 1 (#1229) had already finished. Only 1 was possible. 4 was written by #1194 (process 15).`
+    /// `#1258 (process 18) read 4 after write 1 (#1229) had completed. Only 1 was possible. 4 was written by #1194
+    /// (process 15).`
     pub text: String,
 }
 
-/// The reason why a read of a register is wrong; `None` for other operations. `operations` are all of the key, in order. O(n) but for the
-/// writes that nothing certainly overwrote.
+/// Explains a wrong read of a register; returns `None` for other operations. `operations` are all those on the key, in
+/// order. O(n), plus the square of the number of possible values.
 pub(super) fn of_read(operations: &[Operation], initial: &Value, proof: &NonLinearizable) -> Option<Reason> {
     let read = operations.iter().find(|operation| operation.invoke_index() == proof.operation)?;
     let Completion::Ok { value: returned, .. } = read.completion() else { return None };
-    // What was appended is in many values at once, and no single operation wrote them.
+    // With appends, no single operation wrote the value.
     if !is_read(read) || operations.iter().any(|operation| operation.f() == "append") {
         return None;
     }
     let written: Vec<Written<'_>> = operations.iter().filter_map(Written::of).collect();
-    // Of the writes that ended before the read began, the one that began last: what ended before it began, is overwritten.
+    // The last-invoked write that completed before the read. It overwrote every write that completed before its
+    // invocation.
     let before = written.iter().filter(|write| write.is_done_before(read.invoked_at()));
     let latest = before.max_by_key(|write| write.operation.invoked_at());
     let possible = possible(&written, latest, initial, read);
     let mut text = format!("{} read {returned}", named(read));
     let name = format!("#{}", read.invoke_index());
-    let headline = if !possible.contains(&returned) {
+    let (anomaly, headline) = if !possible.contains(&returned) {
         let was_there =
             |write: &Written<'_>| write.value == returned && write.is_done_before(read.invoked_at());
         let missed = latest.filter(|_| returned == initial || written.iter().any(was_there));
         text.push_str(&instead_of(&possible, missed));
-        format!("{name} read {returned} instead of {}", listed(&possible, "or"))
+        let anomaly = if missed.is_some() { STALE_READ } else { unwritten(&written, read, returned) };
+        (anomaly, format!("{name} read {returned} instead of {}", listed(&possible)))
     } else if let Some((operation, value)) = newer(operations, &written, initial, read, returned) {
         let did = if is_read(operation) { "read" } else { "written" };
         let _ = write!(text, ", but {} had already {did} the newer value {value}.", named(operation));
-        format!("{name} read {returned}, but {value} was newer")
+        (STALE_READ, format!("{name} read {returned}, but {value} was newer"))
     } else {
         let example = if proof.state.is_empty() { String::new() } else { format!(", e.g. {}", proof.state) };
-        let _ = write!(text, ", but with the other results, only other values were possible{example}.");
-        format!("{name} read {returned}, which was not possible")
+        let _ = write!(text, ", but the other operations allow only other values{example}.");
+        (NON_LINEARIZABLE_READ, format!("{name} read {returned}, which was not possible"))
     };
     let _ = write!(text, " {}", writer(&written, initial, read, returned));
-    Some(Reason { headline, text })
+    Some(Reason { anomaly, headline, text })
 }
 
-/// The end of the first sentence about a read: which write it `missed`, if it returned an older value, and what was possible.
+/// Names the anomaly of a read whose value no earlier or concurrent write can explain.
+fn unwritten(written: &[Written<'_>], read: &Operation, returned: &Value) -> &'static str {
+    let writes = || written.iter().filter(|write| write.value == returned);
+    let is_in_time = |write: &&Written<'_>| Some(write.operation.invoked_at()) < read.completed_at();
+    match writes().filter(is_in_time).map(|write| write.outcome() == EventKind::Fail).min() {
+        Some(true) => "Read of a failed write",
+        None if writes().any(|write| write.outcome() != EventKind::Fail) => "Read from the future",
+        None => "Read of an unwritten value",
+        Some(false) => NON_LINEARIZABLE_READ,
+    }
+}
+
+/// Returns the rest of the first sentence: the write that a stale read `missed`, and the possible values.
 fn instead_of(possible: &[&Value], missed: Option<&Written<'_>>) -> String {
-    let values = listed(possible, "and");
-    let Some(missed) = missed else {
-        let were = if possible.len() == 1 { "was" } else { "were" };
-        return format!(", but only {values} {were} possible.");
-    };
-    let possible = if possible.len() == 1 {
-        format!("Only {values} was possible")
-    } else {
-        format!("Possible were {values}")
-    };
+    let values = listed(possible);
+    let Some(missed) = missed else { return format!(", but only {values} was possible.") };
     format!(
-        ", although {} (#{}) had already finished. {possible}.",
+        " after {} (#{}) had completed. Only {values} was possible.",
         missed.call(),
         missed.operation.invoke_index()
     )
 }
 
-/// `1, 2 and 3`; of many values the first, and the number of the others.
-fn listed(values: &[&Value], conjunction: &str) -> String {
+/// Formats `1, 2 or 3`, abbreviating long lists.
+fn listed(values: &[&Value]) -> String {
     let mut words: Vec<String> = values.iter().take(VALUES_LIMIT).map(ToString::to_string).collect();
     if values.len() > VALUES_LIMIT {
         words.push(format!("{} more", values.len() - VALUES_LIMIT));
     }
     match words.split_last() {
-        Some((last, others)) if !others.is_empty() => format!("{} {conjunction} {last}", others.join(", ")),
+        Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(", ")),
         _ => words.concat(),
     }
 }
 
-/// The values that `read` may return in real time: first that of the `latest` write before it, or the initial one if there is none.
+/// Returns the values that real time allows `read` to return. The first is that of the `latest` write, or else the
+/// initial value.
 fn possible<'h>(
     written: &'h [Written<'h>],
     latest: Option<&'h Written<'h>>,
@@ -168,8 +182,8 @@ fn possible<'h>(
     possible
 }
 
-/// The last operation before `read` that shows a value which had replaced `returned`, and this value. `None` if nothing shows it, or if
-/// `returned` may have been there twice. O(n).
+/// Returns the last operation before `read` that saw a value newer than `returned`, and that value. Returns `None` if
+/// there is none, or if the register may have held `returned` twice. O(n).
 fn newer<'h>(
     operations: &'h [Operation<'h>],
     written: &[Written<'_>],
@@ -187,7 +201,7 @@ fn newer<'h>(
     if times_there != 1 {
         return None;
     }
-    // What takes effect later than this is newer than `returned`, and so is everything if that is the initial value.
+    // A write that takes effect after `since` is newer than `returned`. Every write is newer than the initial value.
     let showing = operations.iter().filter(|operation| held(operation) == Some(returned));
     let since = showing.filter_map(Operation::completed_at).min().filter(|_| returned != initial);
     let mut values = operations.iter().rev().filter_map(|operation| Some((operation, held(operation)?)));
@@ -198,7 +212,7 @@ fn newer<'h>(
     })
 }
 
-/// Which operation wrote `returned`, in a sentence.
+/// Returns a sentence about the operation that wrote `returned`.
 fn writer(written: &[Written<'_>], initial: &Value, read: &Operation, returned: &Value) -> String {
     let ended = read.completed_at().unwrap_or(u64::MAX);
     let of_kind = |kind: EventKind| {
@@ -233,8 +247,8 @@ fn writer(written: &[Written<'_>], initial: &Value, read: &Operation, returned: 
     }
 }
 
-/// The reason why a read of a whole set is wrong: an element that must be there and is not, or one that cannot be there and is. `None` if
-/// real time alone does not show any. O(n).
+/// Explains a wrong read of a whole set by a missing or an unexpected element. Returns `None` if real time alone shows
+/// neither. O(n).
 pub(super) fn of_members(operations: &[Operation], proof: &NonLinearizable) -> Option<Reason> {
     let read = operations.iter().find(|operation| operation.invoke_index() == proof.operation)?;
     let Completion::Ok { value, .. } = read.completion() else { return None };
@@ -254,6 +268,7 @@ pub(super) fn of_members(operations: &[Operation], proof: &NonLinearizable) -> O
         let others = if more == 0 { String::new() } else { format!(" {more} more elements are missing.") };
         let adder = named(first);
         return Some(Reason {
+            anomaly: "Missing element",
             headline: format!("{name} did not find {value}"),
             text: format!(
                 "{reader} did not find {value}, which {adder} had added before {name} began.{others}"
@@ -267,6 +282,7 @@ pub(super) fn of_members(operations: &[Operation], proof: &NonLinearizable) -> O
         .collect();
     let extra = elements(value)?.iter().find(|element| !may_be_there.contains(element))?;
     Some(Reason {
+        anomaly: "Unexpected element",
         headline: format!("{name} found {extra}"),
         text: format!("{reader} found {extra}, which no operation had added."),
     })

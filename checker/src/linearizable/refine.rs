@@ -1,18 +1,17 @@
-//! [`solve`]: an exact answer from searches that count only those crashed operations which matter.
+//! Gets an exact answer from searches that count only the crashed operations that matter.
 //!
-//! Which crashed operations a configuration has used multiplies the configurations: with c of them there may be 2^c as many.
-//! Mostly it does not matter: what is wrong with a wrong history is wrong even if every crashed operation could take effect
-//! as often as it liked, and what is right with a right one seldom depends on using up some of them. So the first search
-//! counts none, or, if the model is not finite, only how many were used in all. Whatever it finds is checked against the history: if some group of crashed operations was used more often than
-//! it could be, then that group is counted from then on, and the search begins again. (Counterexample-guided abstraction
-//! refinement: Clarke, Grumberg, Jha, Lu and Veith, CAV 2000.)
+//! Tracking which of c crashed operations were used can multiply the configurations by 2^c, and it rarely matters. An
+//! invalid history usually stays invalid even if crashed operations may take effect any number of times, and a valid
+//! one rarely depends on using them up. So the first search counts none or, if the model is not finite, only their
+//! total. If its result uses a group of crashed operations too often, that group is counted from then on and the search
+//! restarts. This is counterexample-guided abstraction refinement (Clarke, Grumberg, Jha, Lu and Veith, CAV 2000).
 //!
-//! **Why the answer is exact.** A search that counts fewer groups admits at least the sequences of steps that the history
-//! admits. If it finds a linearization in which nothing is used too often, that is one of the history. If it finds none, then
-//! the history has none and reaches no further level than the search. Whether the history does reach that level is a question
-//! of the first kind again, and answered in the same way, by searches that stop there: mostly soon, since a level that can be
-//! reached is found like any linearization. If the level cannot be reached after all, the level that can is lower, and the
-//! question is asked again for that one. Each round but those counts a group that was not counted.
+//! **Why the answer is exact.** A search that counts fewer groups admits every sequence of steps that the history
+//! admits. If it finds a linearization that overuses nothing, that is a linearization of the history. If it finds none,
+//! the history has none and reaches no further level than the search did. Whether the history does reach that level is
+//! decided in the same way, by searches that stop there; these are usually fast, because a reachable level is as easy
+//! to find as a linearization. If the level is unreachable after all, the question is repeated for a lower one. Every
+//! other round counts one more group.
 
 use super::erased::Erased;
 use super::problem::Problem;
@@ -20,7 +19,7 @@ use super::race::{self, Algorithm, Solved, Turn, race};
 use super::search::{CONFIGURATIONS_FOR_LONGER, Found, Search, Taken};
 use crate::budget::{Account, Meter};
 
-/// Decides `problem`, as far as the budget and the turn go.
+/// Decides `problem` within the budget and the turn.
 pub(crate) fn solve(
     model: Erased<'_>,
     problem: &Problem,
@@ -30,7 +29,7 @@ pub(crate) fn solve(
 ) -> Solved {
     let mut counted = vec![false; problem.groups.len()];
     let (mut configurations, mut rounds, mut peak_bytes) = (0, 0, 0);
-    // Nothing reaches further than this level.
+    // Upper bound on the reachable level.
     let mut bound = None;
     loop {
         let mut solved = race(model, problem, &counted, bound, algorithm, meter, turn.after(configurations));
@@ -39,7 +38,7 @@ pub(crate) fn solve(
         rounds += 1;
         let too_often = match &solved.found {
             Found::Linearization(path) | Found::Nothing { longest: path, .. } => {
-                used_too_often(problem, path)
+                overused_groups(problem, path)
             }
             Found::GivenUp(_) => Vec::new(),
         };
@@ -54,16 +53,16 @@ pub(crate) fn solve(
             return Solved { configurations, bound, rounds, peak_bytes, ..solved };
         }
         match solved.found {
-            // The first time that nothing is found, or the bound turns out too high, the same groups are enough to go on with:
-            // other orders that reach the level may use nothing too often.
+            // With a new or lower bound, retry with the same groups: another order may reach the level without
+            // overusing any.
             Found::Nothing { level, .. } if bound.is_none_or(|bound| level < bound) => bound = Some(level),
             _ => count(&mut counted, &too_often),
         }
     }
 }
 
-/// A longest order that reaches `level`, which is known to be the furthest, if the depth-first search has one soon: so what is
-/// told of a small history does not depend on which search was first.
+/// Returns a longest order that reaches `level`, the furthest one, if the depth-first search finds it quickly. This
+/// makes the evidence for a small history independent of which search won.
 fn longer(
     model: Erased<'_>,
     problem: &Problem,
@@ -71,11 +70,11 @@ fn longer(
     level: u32,
     mut account: Account<'_>,
 ) -> Option<Vec<Taken>> {
-    let mut search = Search::new(model, problem, counted).stopping_at(level).aiming_at(level);
+    let mut search = Search::new(model, problem, counted).stopping_at(level).with_target(level);
     let configurations = CONFIGURATIONS_FOR_LONGER + 4 * u64::from(level);
     match search.run(configurations, &mut account) {
         Some(Found::Nothing { level: reached, longest }) if reached == level => {
-            used_too_often(problem, &longest).is_empty().then_some(longest)
+            overused_groups(problem, &longest).is_empty().then_some(longest)
         }
         _ => None,
     }
@@ -88,8 +87,8 @@ fn count(counted: &mut [bool], groups: &[usize]) {
     }
 }
 
-/// The groups of crashed operations that `path` uses more often than operations of them were invoked by then.
-fn used_too_often(problem: &Problem, path: &[Taken]) -> Vec<usize> {
+/// Returns the groups that `path` uses more often than they had been invoked at that point.
+fn overused_groups(problem: &Problem, path: &[Taken]) -> Vec<usize> {
     let mut used = vec![0_usize; problem.groups.len()];
     let mut is_too_often = vec![false; problem.groups.len()];
     let mut levels = Levels::at_the_start(problem);
@@ -107,7 +106,7 @@ fn used_too_often(problem: &Problem, path: &[Taken]) -> Vec<usize> {
     (0..is_too_often.len()).filter(|&group| is_too_often[group]).collect()
 }
 
-/// The level along a path.
+/// Tracks the level along a path.
 struct Levels<'p> {
     completes: &'p [u32],
     is_linearized: Vec<bool>,

@@ -1,8 +1,7 @@
-//! [`Resumable`]: a breadth-first search of a partition that grows at its end.
+//! A breadth-first search of a partition that grows at its end.
 //!
-//! What was checked is thrown away. What is left is a list of configurations, each with its state and what is done and
-//! available of the operations in flight by name, from which a search of the next completions begins; the operations in flight;
-//! and the crashed ones. All crashed operations are counted, so that no search has to be repeated.
+//! The checked prefix is discarded. Only the frontier, the operations in flight and the crashed operations are carried
+//! over to the next search. All crashed operations are counted, so no search needs refinement.
 
 use labrys_history::Operation;
 
@@ -16,18 +15,18 @@ use super::problem::{Completed, Group, Interval, Problem};
 use crate::budget::{Account, Meter};
 use crate::model::ModelError;
 
-/// A configuration between two searches. The names of operations are in order here.
+/// A configuration carried between two searches. Its lists of operation IDs are sorted.
 struct Carried {
     state: State,
     done: Vec<u64>,
     available: Vec<u64>,
-    /// How many of each group of equal crashed operations are used: by the name of one of them.
+    /// Uses of each group of crashed operations, identified by one member's ID.
     used: Vec<(u64, u32)>,
 }
 
 pub(crate) struct Resumable<'m> {
     operations: Operations<'m>,
-    /// Of those the ones that the configurations know.
+    /// IDs of the operations that the frontier already accounts for.
     known: Vec<u64>,
     frontier: Vec<Carried>,
 }
@@ -39,7 +38,7 @@ impl<'m> Resumable<'m> {
         Resumable { operations: Operations::on(model), known: Vec::new(), frontier: vec![start] }
     }
 
-    /// Adds an operation, which was invoked no earlier than the last horizon; says whether it has a completion to be checked.
+    /// Adds an operation invoked at or after the last horizon. Returns whether it has a completion to check.
     pub fn push(&mut self, operation: &Operation) -> Result<bool, ModelError> {
         Ok(self.operations.push(operation)?.is_some_and(|interval| interval.completed.is_some()))
     }
@@ -48,12 +47,13 @@ impl<'m> Resumable<'m> {
         self.operations.intervals.len()
     }
 
-    /// Whether no completion is left to be checked.
+    /// Returns whether all completions have been checked.
     pub fn is_checked(&self) -> bool {
         self.operations.intervals.iter().all(|interval| interval.completed.is_none())
     }
 
-    /// Checks the completions before `horizon`: the operation and the event of the first that leaves nothing.
+    /// Checks the completions before `horizon`. Returns the operation ID and event index of the first one that cannot
+    /// be linearized.
     pub fn check_operations(
         &mut self,
         horizon: u64,
@@ -75,17 +75,16 @@ impl<'m> Resumable<'m> {
     }
 }
 
-/// What a search comes to.
 enum Checked {
-    /// The operation and the event of the first completion that leaves nothing.
+    /// The operation ID and event index of the first completion that cannot be linearized.
     Violation(u64, u64),
     Remaining(Remaining),
 }
 
-/// What is left to go on from.
+/// The starting point of the next search.
 struct Remaining {
     frontier: Vec<Carried>,
-    /// The operations that the configurations know.
+    /// IDs of the operations that the frontier already accounts for.
     known: Vec<u64>,
     passed: Vec<u64>,
 }
@@ -103,7 +102,7 @@ fn check_operations(
     match problem.slots {
         0..=64 => search.run::<1>(),
         65..=512 => search.run::<8>(),
-        slots => Err(format!("{slots} operations are in flight at a time, and there is room for 512")),
+        slots => Err(format!("{slots} operations are concurrent, but the limit is 512")),
     }
 }
 
@@ -149,7 +148,7 @@ impl PartialCheck<'_> {
         self.intervals[position as usize].operation
     }
 
-    /// The slots of the operations with these names, which are in order.
+    /// Returns the slots of the operations in `names`, which must be sorted.
     fn slots<const W: usize>(&self, names: &[u64]) -> Bits<W> {
         self.problem.slots_of(|position| names.binary_search(&self.name(position)).is_ok())
     }
@@ -174,7 +173,7 @@ impl PartialCheck<'_> {
         Configuration { done, available, state, used, path: Paths::ROOT }
     }
 
-    /// A configuration at the goal.
+    /// Converts a configuration at the goal level.
     fn carried<const W: usize>(&self, one: &Configuration<W>, search: &Breadth<'_, W>) -> Carried {
         let problem = self.problem;
         let arrived = problem.arrivals[self.goal as usize] as usize;

@@ -1,77 +1,78 @@
-//! [`Search`]: the depth-first search for a linearization.
-//!
-//! After Wing and Gong, "Testing and verifying concurrent objects" (J. Parallel Distrib. Comput. 17, 1993), with Lowe's memo
-//! of configurations ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29, 2017). A configuration is a
-//! level (see [`super::problem`]), the operations in flight that are linearized, the state, and the crashed operations used.
-//! A step linearizes one operation in flight, or uses a crashed one; when the operation that holds up the level is
-//! linearized, the level rises to the next completion whose operation is not. At the last level all is linearized.
+//! The depth-first search for a linearization.
+//! The algorithm is that of Wing and Gong, "Testing and verifying concurrent objects" (J. Parallel Distrib. Comput. 17,
+//! 1993), with Lowe's memoization ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29, 2017). A
+//! configuration consists of a level (see [`super::problem`]), the linearized operations in flight, the state, and the
+//! crashed operations used. A step linearizes an operation in flight or uses a crashed one. When the operation that
+//! completes at the current level is linearized, the level advances to the next completion that is not. Reaching the
+//! last level means that everything is linearized.
 //!
 //! The worst case is exponential in the number of operations in flight (the problem is NP-complete), not in the length: for
 //! each level there are at most 2^(in flight) × states × crash sets configurations, and each is entered once.
 //!
-//! # Crashed operations that are not counted
+//! # Uncounted crashed operations
 //!
-//! A search may be told to count the uses of some groups of crashed operations only. The others can then be used any number
-//! of times once the first of the group was invoked; or, if the model is not finite ([`Model::is_finite`]) and a counter could
-//! so be increased for ever, all of them together as often as operations of these groups were invoked by then. The search
-//! admits more than the history, and remembers less. [`super::refine`] makes an exact answer of such searches.
+//! A search may count the uses of only some groups of crashed operations. Each other group can be used any number of
+//! times once its first member is invoked. If the model is not finite ([`Model::is_finite`]), that might not terminate,
+//! so the uncounted groups share one limit: the number of their operations invoked so far. Such a search
+//! over-approximates the history; [`super::refine`] makes the answer exact.
 //!
-//! # What is not searched, and why nothing is lost
+//! # Pruning rules and their proof
 //!
 //! Call a configuration *good to level l* if some sequence of steps leads from it to level l or beyond, and let its
 //! *distance* be the least number of steps of such a sequence. Call it *closed* if no pure operation in flight is legal in
 //! it, and *searched* if its steps were tried. The claim is that, if the start is good to l, then the search reaches l.
 //!
-//! From every configuration the search first goes to a closed one (first rule below), which is good to l if the first one
-//! is, with no greater distance. Suppose that l is not reached. Of the closed configurations that were searched and are good
-//! to l, take those of the least distance d, and of those the one, C, that was searched first. d is not 0. A shortest sequence
-//! from C begins with a step to some C', whose distance is d - 1. Each rule by which C' or the closed one behind it was not
-//! searched leads to a contradiction: it shows a searched and closed configuration that is good to l and is nearer than d,
-//! or as near and was searched before C.
+//! From every configuration the search first moves to a closed one (first rule below), which is good to l if the
+//! original is, at no greater distance. Suppose that l is not reached. Among the searched closed configurations that
+//! are good to l, take those of minimal distance d, and among those the one searched first, C. Then d > 0, and a
+//! shortest sequence from C starts with a step to some C' of distance d - 1. Each rule that could have pruned C' or its
+//! closure gives a contradiction: it exhibits a searched closed configuration that is good to l and has a smaller
+//! distance than d, or the same distance and was searched before C.
 //!
 //! - **Pure operations first.** If a pure operation p in flight is legal, it is linearized at once and nothing else is tried.
 //!   p is in flight, so everything that must precede it is linearized, and it may come now. In a shortest sequence p can
 //!   be moved to the front if it occurs, since it changed no state and all other steps stay legal; if it does not occur, it
 //!   can be taken now and the rest stays legal. Either way what is reached by p is good, with no greater distance.
 //!   Operations in flight are finite, so this ends in a closed configuration.
-//! - **Memo.** The closed configuration behind C' is the same as one that was searched, of distance at most d - 1.
-//! - **Equal calls in flight.** Of operations in flight with equal calls only the one that completes first is tried. In a
-//!   sequence that takes b, and later (or never, before l) the equal a, which completes before b, exchange their places: both
-//!   are in flight now, so both may come now; and wherever a came later, b may come too, as b completes after a. The
-//!   sequence is as short, and begins with a step that is tried.
-//! - **Crashed after in flight.** A crashed operation is not tried while an equal one in flight is not linearized: the same
-//!   exchange, for a crashed operation never completes.
-//! - **Fewer crashed operations.** ([`super::memo`]) A configuration D was searched that differs from the closed one behind C'
-//!   only in having used fewer crashed operations. The steps from there on are legal from D: its distance is at most d - 1.
-//! - **Crashed without effect.** A crashed operation that leaves the state as it is, is not used: C' differs from C at most in
-//!   having used more, so the d - 1 steps from C' on are legal from C, whose distance is d.
-//! - **Crashed without use.** When a crashed operation x led from B to C, then a step y from C is not tried if y is also legal
-//!   in B and leads to the same state from there. The level does not rise when x is used, so y may come in B too: the
-//!   shortest sequence from C is legal from B, which is closed and was searched before C. And x is not used at all in B if
-//!   all that can follow it is such: then x can be left out of the shortest sequence from B, which was not the shortest.
+//! - **Memo.** The closure of C' equals a searched configuration, whose distance is at most d - 1.
+//! - **Equal calls in flight.** Of operations in flight with equal calls, only the one that completes first is tried.
+//!   Suppose a sequence takes b now and an equal a, which completes before b, later or never. Swap them: both are in
+//!   flight now, and b is allowed wherever a was, because b completes after a. The sequence is no longer and starts
+//!   with a step that is tried.
+//! - **Crashed after in flight.** A crashed operation is not tried while an equal one in flight is not linearized. The
+//!   same swap applies, because a crashed operation never completes.
+//! - **Fewer crashed operations** ([`super::memo`]). A searched configuration D differs from the closure of C' only in
+//!   having used fewer crashed operations. The remaining steps are legal from D, so its distance is at most d - 1.
+//! - **Crashed without effect.** A crashed operation that leaves the state unchanged is not used. C' differs from C
+//!   only in having used more, so the d - 1 steps from C' are legal from C, whose distance is d.
+//! - **Crashed without use.** If a crashed operation x led from B to C, a step y from C is not tried if it is also
+//!   legal in B and leads to the same state. Using x does not advance the level, so the shortest sequence from C is
+//!   legal from B, which is closed and was searched before C. If every step that can follow x is of this kind, x is not
+//!   used in B at all: it could be dropped from a shortest sequence.
 //! - **Crashed without observer.** A crashed change x of a set is not used while no operation in flight can observe it
-//!   ([`super::problem::Group`]). Of the shortest sequences from C, take one in which crashed operations come as late as possible. Suppose that
-//!   it begins with x. Let y be the first operation in it that is not crashed. y is in flight, so it does not observe x. If something up to y
-//!   changes the same value, then x can be left out, and the sequence was not the shortest. Otherwise x can come behind y, which is later.
+//!   ([`super::problem::Group`]). Take a shortest sequence from C in which crashed operations come as late as possible,
+//!   and suppose that it starts with x. Its first non-crashed operation y is in flight, so y does not observe x. If a
+//!   step up to y changes the same element, x can be dropped. Otherwise x can move after y. Both contradict the choice
+//!   of the sequence.
 //!
-//! # What is past
+//! # Unreachable calls
 //!
-//! A search has an *aim*: a level that it tries to reach, the last one unless it is told otherwise. If an operation in flight that completes
-//! before the aim can never be legal again ([`Model::is_past`]), the configuration is not good to the aim, and is left. So a search that does not
-//! reach its aim has proved that nothing does, by the argument above for l = aim. But it may have left what is good to some level below. Then
-//! [`super::race`] asks again with lower aims.
+//! A search has a *target* level, by default the last one. If an operation in flight completes before the target and
+//! can never become legal ([`Model::is_unreachable`]), the configuration is not good to the target and is pruned. By
+//! the argument above with l = target, a search that misses its target proves that the target is unreachable. But it
+//! may have pruned configurations that are good to a lower level, so [`super::race`] retries with lower targets.
 //!
-//! # What a search says that fails
+//! # The result of a failed search
 //!
-//! **Furthest level.** Since all this holds for every l, a search that fails has reached the furthest level that can be
-//! reached: its completion ends the shortest prefix of the history that cannot be linearized, operations in flight at its
-//! end being known by what they returned later.
+//! **Furthest level.** The claim holds for every l, so a failed search has reached the furthest reachable level. That
+//! completion ends the shortest non-linearizable prefix, in which the operations still in flight have the results that
+//! they returned later.
 //!
-//! **Longest order.** Of the orders that reach the furthest level, a search that goes to its end keeps one with the most
-//! operations other than crashed ones. No rule loses the longest: the exchanges keep the number, pure operations first can only add to it, and
-//! crashed operations do not count.
+//! **Longest order.** Among the orders that reach the furthest level, an exhaustive search keeps one with the most
+//! non-crashed operations. No rule loses it: swaps preserve the number, taking pure operations first can only increase
+//! it, and crashed operations do not count.
 
-use super::compiled::{CallId, Compiled, PAST, REFUSED, StateId, WORK_PER_STEP};
+use super::compiled::{CallId, Compiled, UNREACHABLE, REFUSED, StateId, WORK_PER_STEP};
 use super::crashed::{CrashSetId, CrashSets};
 use super::erased::Erased;
 use super::frontier::{clear, has, set};
@@ -80,27 +81,27 @@ use super::problem::{Entry, Group, NONE, Problem};
 use crate::budget::{Account, Exhausted, Meter, Pulse};
 use crate::model::Model;
 
-/// When the level that is asked for was reached: so many configurations more, for a longer order that reaches it.
+/// Extra configurations spent on finding a longer order once the goal level is reached.
 pub(crate) const CONFIGURATIONS_FOR_LONGER: u64 = 20_000;
 
-/// The number under which uses of all groups that are not counted by themselves are counted together.
+/// The pseudo-group that counts the uses of all uncounted groups together.
 pub(crate) const UNCOUNTED: u32 = u32::MAX;
 
-/// What a step linearizes.
+/// The operation that a step linearizes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
     Entry(u32),
-    /// The next one of a group of crashed operations.
+    /// The next unused member of a group of crashed operations.
     Crashed(u32),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// There is a linearization: the search's path.
     Linearization(Vec<Taken>),
     Nothing {
         level: u32,
-        /// An order that reaches it, a longest unless the search was told where to stop; does not end in a crashed operation.
+        /// An order that reaches `level` and does not end in a crashed operation. It is a longest one unless the search
+        /// had a goal.
         longest: Vec<Taken>,
     },
     GivenUp(Exhausted),
@@ -113,25 +114,25 @@ struct Candidate {
     next_state: StateId,
 }
 
-/// What there is to do first from a configuration.
-enum First {
-    /// This changes nothing and is legal.
+/// The result of scanning the pure operations in flight.
+enum PureScan {
+    /// This one is legal, and is taken at once.
     Pure(Candidate),
-    /// Something is past that has to come before the aim.
-    Nothing,
-    Anything,
+    /// One that completes before the target is unreachable.
+    Unreachable,
+    Neither,
 }
 
-/// A configuration on the path, with what is left to try from it.
+/// A configuration on the DFS stack.
 #[derive(Clone, Copy, Debug)]
 struct Frame {
     /// The step that led to it; the root has none.
     taken: Option<Taken>,
-    /// What the step changed.
+    /// Undo information for that step.
     state_before: StateId,
     used_before: CrashSetId,
     level_before: u32,
-    /// Its candidates that were not tried: `next..end` in the common list.
+    /// Its candidates begin at `start` in [`Search::candidates`]; `next` is the first untried one.
     next: usize,
     start: usize,
 }
@@ -141,7 +142,7 @@ struct Best {
     level: u32,
     linearized: usize,
     path: Vec<Taken>,
-    /// So many frames from the root are the same on the path now and when `path` was noted.
+    /// Length of the common prefix of the current stack and the stack at the time `path` was recorded.
     shared: usize,
 }
 
@@ -154,43 +155,43 @@ pub(crate) struct Search<'p> {
     crash_sets: CrashSets,
     /// Slots of the operations in flight.
     in_flight: Vec<u64>,
-    /// Those of them that are linearized.
+    /// Slots of those that are linearized.
     linearized: Vec<u64>,
-    /// Who has the slot.
+    /// The entry in each slot.
     current: Vec<u32>,
     memo: Memo,
     key: Vec<u64>,
     frames: Vec<Frame>,
     candidates: Vec<Candidate>,
-    /// Whether the uses of a group of crashed operations are counted.
+    /// For each group of crashed operations, whether its uses are counted.
     counted: &'p [bool],
-    /// Whether the uses of all other groups together are.
-    counts_the_rest: bool,
-    /// The levels from which the crashed operations of the other groups are there, ascending.
+    /// Whether the total use of the other groups is counted.
+    counts_total: bool,
+    /// See [`Problem::uncounted_arrivals`].
     uncounted_arrivals: Vec<u32>,
-    /// For each call, the configuration at which it was last met in flight.
-    met: Vec<u64>,
+    /// For each call, the last configuration in which it was seen in flight.
+    last_seen: Vec<u64>,
     best: Best,
     pub furthest: u32,
     pub configurations: u64,
-    /// The level at which to stop, and the number of configurations to stop at once it is reached.
+    /// The level at which to stop and, once it is reached, the final configuration count.
     goal: Option<u32>,
     stop_at: u64,
-    pub aim: u32,
-    /// Whether something was left because of the aim.
-    pub has_left: bool,
+    pub target: u32,
+    /// Whether a configuration was pruned because of the target.
+    pub has_pruned: bool,
     pulse: Pulse,
-    /// The model's work at which to look at the budget.
+    /// The value of [`Compiled::work`] at which to check the budget next.
     next_check: u64,
-    /// What was held at the last look.
+    /// Memory in use at the last check.
     booked_bytes: usize,
 }
 
 impl<'p> Search<'p> {
-    /// A search that has not begun, and counts the uses of the groups for which `counted` says so.
+    /// Creates a search that counts the uses of the `counted` groups.
     pub fn new(model: Erased<'p>, problem: &'p Problem, counted: &'p [bool]) -> Self {
         assert_eq!(counted.len(), problem.groups.len());
-        let counts_the_rest = !model.is_finite();
+        let counts_total = !model.is_finite();
         let words = problem.slots.div_ceil(64);
         let mut search = Search {
             problem,
@@ -204,22 +205,22 @@ impl<'p> Search<'p> {
             current: vec![NONE; problem.slots],
             memo: Memo::new(
                 words + 1,
-                !problem.groups.is_empty() && (counts_the_rest || counted.contains(&true)),
+                !problem.groups.is_empty() && (counts_total || counted.contains(&true)),
             ),
             key: vec![0; words + 1],
             frames: Vec::new(),
             candidates: Vec::new(),
             counted,
-            counts_the_rest,
+            counts_total,
             uncounted_arrivals: problem.uncounted_arrivals(counted),
-            met: vec![0; problem.calls.calls.len()],
+            last_seen: vec![0; problem.calls.calls.len()],
             best: Best::default(),
             furthest: 0,
             configurations: 0,
             goal: None,
             stop_at: u64::MAX,
-            aim: problem.completes.len() as u32,
-            has_left: false,
+            target: problem.completes.len() as u32,
+            has_pruned: false,
             pulse: Pulse::new(),
             next_check: 0,
             booked_bytes: 0,
@@ -228,14 +229,14 @@ impl<'p> Search<'p> {
         search
     }
 
-    /// The same, to stop soon after `level` is reached: for when it is known that nothing reaches further.
+    /// Stops soon after reaching `level`, which must be an upper bound.
     pub fn stopping_at(self, level: u32) -> Self {
         Search { goal: Some(level), ..self }
     }
 
-    /// The same with an aim.
-    pub fn aiming_at(self, level: u32) -> Self {
-        Search { aim: level, ..self }
+    /// Sets the target level.
+    pub fn with_target(self, level: u32) -> Self {
+        Search { target: level, ..self }
     }
 
     fn bytes(&self) -> usize {
@@ -246,10 +247,10 @@ impl<'p> Search<'p> {
             + self.frames.capacity() * size_of::<Frame>()
             + self.candidates.capacity() * size_of::<Candidate>()
             + self.best.path.capacity() * size_of::<Taken>()
-            + self.met.capacity() * size_of::<u64>()
+            + self.last_seen.capacity() * size_of::<u64>()
     }
 
-    /// Searches until there is an answer, `account` is overdrawn, or so many more configurations were entered: then `None`.
+    /// Runs until it has an answer or the budget runs out. Returns `None` after entering `configurations` more.
     pub fn run(&mut self, configurations: u64, account: &mut Account<'_>) -> Option<Found> {
         let until = self.configurations.saturating_add(configurations);
         self.run_until(until, account).unwrap_or_else(|exhausted| Some(Found::GivenUp(exhausted)))
@@ -292,14 +293,14 @@ impl<'p> Search<'p> {
         }
     }
 
-    /// Looks at the clock, and says how many steps may be taken until the next look.
+    /// Checks the time limit and returns the number of steps until the next check.
     fn check_clock(&mut self, meter: &Meter<'_>) -> Result<u64, Exhausted> {
         let steps = self.pulse.check(meter)?;
         self.next_check = self.compiled.work + steps * WORK_PER_STEP;
         Ok(steps)
     }
 
-    /// Enters the present configuration: a frame, with all that can be tried from it.
+    /// Pushes a frame for the current configuration and generates its candidates.
     fn enter(
         &mut self,
         reached_by: Option<(Taken, (StateId, CrashSetId, u32))>,
@@ -316,33 +317,33 @@ impl<'p> Search<'p> {
             return Ok(());
         }
         self.configurations += 1;
-        match self.first() {
-            First::Pure(pure) => self.candidates.push(pure),
-            First::Nothing => self.has_left = true,
-            First::Anything => {
+        match self.scan_pure() {
+            PureScan::Pure(pure) => self.candidates.push(pure),
+            PureScan::Unreachable => self.has_pruned = true,
+            PureScan::Neither => {
                 if self.is_new(meter)? {
                     let before = matches!(taken, Some(Taken::Crashed(_))).then_some(state_before);
                     if self.add_in_flight(before, start) {
                         self.add_crashed(before, meter)?;
                     } else {
-                        self.has_left = true;
+                        self.has_pruned = true;
                     }
                 }
             }
         }
         if self.candidates.len() == start {
-            self.note_best();
+            self.record_best();
         }
         Ok(())
     }
 
-    /// Leaves the configuration on top; `true` if it was the root.
+    /// Pops the top frame. Returns `true` if it was the root.
     fn leave(&mut self) -> bool {
         let frame = self.frames.pop().expect("called with a frame on top");
         self.candidates.truncate(frame.start);
         self.best.shared = self.best.shared.min(self.frames.len());
         let Some(taken) = frame.taken else { return true };
-        self.put_back(taken, frame.level_before);
+        self.undo(taken, frame.level_before);
         self.state = frame.state_before;
         self.used = frame.used_before;
         false
@@ -356,15 +357,15 @@ impl<'p> Search<'p> {
         Found::Nothing { level: self.best.level, longest }
     }
 
-    /// Notes the path if it is better than the best. Only the part that changed is copied, so that all copying together
-    /// is no more than all stepping.
-    fn note_best(&mut self) {
+    /// Records the current path if it is the best so far. Copies only the changed suffix, so the cost is amortized O(1)
+    /// per step.
+    fn record_best(&mut self) {
         let pending: u32 = self.linearized.iter().map(|word| word.count_ones()).sum();
         let linearized = self.level as usize + pending as usize;
         if !self.best.path.is_empty() && (self.level, linearized) <= (self.best.level, self.best.linearized) {
             return;
         }
-        // The root frame stands for no step: frame number i is step number i - 1.
+        // The root frame has no step: frame i holds step i - 1.
         let shared = self.best.shared.max(1);
         self.best.path.truncate(shared - 1);
         self.best
@@ -384,8 +385,8 @@ impl<'p> Search<'p> {
         self.memo.insert(&self.key, self.used, &self.crash_sets, meter)
     }
 
-    /// Looks for a pure operation in flight that is legal now, and for one that is past.
-    fn first(&mut self) -> First {
+    /// Looks for a pure operation in flight that is legal or unreachable.
+    fn scan_pure(&mut self) -> PureScan {
         for word in 0..self.in_flight.len() {
             let mut bits = self.in_flight[word] & !self.linearized[word];
             while bits != 0 {
@@ -395,20 +396,20 @@ impl<'p> Search<'p> {
                 if !self.compiled.is_pure(call) {
                     continue;
                 }
-                match self.compiled.step_or_past(self.state, call) {
-                    PAST if level < self.aim => return First::Nothing,
-                    PAST | REFUSED => {}
+                match self.compiled.try_step(self.state, call) {
+                    UNREACHABLE if level < self.target => return PureScan::Unreachable,
+                    UNREACHABLE | REFUSED => {}
                     _ => {
-                        return First::Pure(Candidate { taken: Taken::Entry(entry), next_state: self.state });
+                        return PureScan::Pure(Candidate { taken: Taken::Entry(entry), next_state: self.state });
                     }
                 }
             }
         }
-        First::Anything
+        PureScan::Neither
     }
 
-    /// Adds the operations in flight that can be next, earliest completion first. Marks the calls that are in flight. Adds nothing and says
-    /// so if one is past.
+    /// Adds the legal operations in flight as candidates, earliest completion first, and marks their calls. If one is
+    /// unreachable, adds nothing and returns `false`.
     fn add_in_flight(&mut self, before: Option<StateId>, start: usize) -> bool {
         for word in 0..self.in_flight.len() {
             let mut bits = self.in_flight[word] & !self.linearized[word];
@@ -428,10 +429,10 @@ impl<'p> Search<'p> {
             let Candidate { taken, .. } = self.candidates[position];
             let Taken::Entry(entry) = taken else { continue };
             let Entry { call, level, .. } = self.problem.entries[entry as usize];
-            if std::mem::replace(&mut self.met[call as usize], self.configurations) == self.configurations {
+            if std::mem::replace(&mut self.last_seen[call as usize], self.configurations) == self.configurations {
                 continue;
             }
-            if level < self.aim && self.compiled.step_or_past(self.state, call) == PAST {
+            if level < self.target && self.compiled.try_step(self.state, call) == UNREACHABLE {
                 self.candidates.truncate(start);
                 return false;
             }
@@ -444,8 +445,8 @@ impl<'p> Search<'p> {
         true
     }
 
-    /// The state after `call`, if it is legal, and not legal with the same outcome before the crashed operation that led
-    /// here from the state `before`.
+    /// Returns the state after `call`, unless it is illegal or has the same outcome in `before`, the state before the
+    /// last crashed step.
     fn useful_step(&mut self, before: Option<StateId>, call: CallId) -> Option<StateId> {
         let next_state = self.compiled.step(self.state, call);
         let is_useful = next_state != REFUSED
@@ -453,16 +454,16 @@ impl<'p> Search<'p> {
         is_useful.then_some(next_state)
     }
 
-    /// Adds the crashed operations that can be next. To be called after `add_in_flight`, which marks calls.
+    /// Adds crashed operations as candidates. Must follow `add_in_flight`, which marks the calls in flight.
     fn add_crashed(&mut self, before: Option<StateId>, meter: &Meter<'_>) -> Result<(), Exhausted> {
-        let uncounted_there =
+        let uncounted_invoked =
             self.uncounted_arrivals.partition_point(|&arrival| arrival <= self.level) as u32;
         let uncounted_used = self.crash_sets.used(self.used, UNCOUNTED);
         for number in 0..self.problem.groups.len() {
             let group = &self.problem.groups[number];
-            let there = group.arrivals.partition_point(|&arrival| arrival <= self.level) as u32;
-            if there == 0 {
-                // Groups stand in the order of their first arrival.
+            let invoked = group.arrivals.partition_point(|&arrival| arrival <= self.level) as u32;
+            if invoked == 0 {
+                // Groups are sorted by first arrival.
                 break;
             }
             if !self.is_observable(group) {
@@ -474,11 +475,11 @@ impl<'p> Search<'p> {
             }
             let (call, number) = (group.call, number as u32);
             let is_used_up = if self.counted[number as usize] {
-                self.crash_sets.used(self.used, number) == there
+                self.crash_sets.used(self.used, number) == invoked
             } else {
-                self.counts_the_rest && uncounted_used == uncounted_there
+                self.counts_total && uncounted_used == uncounted_invoked
             };
-            if is_used_up || self.met[call as usize] == self.configurations {
+            if is_used_up || self.last_seen[call as usize] == self.configurations {
                 continue;
             }
             match self.useful_step(before, call) {
@@ -491,7 +492,7 @@ impl<'p> Search<'p> {
         Ok(())
     }
 
-    /// Whether an operation in flight that is not linearized can observe what the operations of a group do, as far as is known.
+    /// Returns whether an unlinearized operation in flight may observe the effect of `group`.
     fn is_observable(&self, group: &Group) -> bool {
         let Some(observers) = &group.observers else { return true };
         for word in 0..self.in_flight.len() {
@@ -507,8 +508,8 @@ impl<'p> Search<'p> {
         false
     }
 
-    /// Whether, after a crashed operation has led from the present state to `next_state`, there is any step that would not
-    /// have been the same without it.
+    /// Returns whether a crashed step to `next_state` enables any step that is illegal or has another outcome in the
+    /// current state.
     fn enables_something(&mut self, next_state: StateId) -> bool {
         for word in 0..self.in_flight.len() {
             let mut bits = self.in_flight[word] & !self.linearized[word];
@@ -537,25 +538,25 @@ impl<'p> Search<'p> {
         after != REFUSED && self.compiled.step(self.state, call) != after
     }
 
-    /// Linearizes: everything but the state.
+    /// Applies a step to everything but the state.
     fn take(&mut self, taken: Taken) {
         match taken {
             Taken::Crashed(group) if self.counted[group as usize] => {
                 self.used = self.crash_sets.with_one_more(self.used, group);
             }
-            Taken::Crashed(_) if self.counts_the_rest => {
+            Taken::Crashed(_) if self.counts_total => {
                 self.used = self.crash_sets.with_one_more(self.used, UNCOUNTED);
             }
             Taken::Crashed(_) => {}
             Taken::Entry(entry) => {
                 set(&mut self.linearized, self.problem.entries[entry as usize].slot);
-                self.rise();
+                self.advance();
             }
         }
     }
 
-    /// Raises the level past all completions whose operations are linearized.
-    fn rise(&mut self) {
+    /// Advances the level past all completions whose operations are linearized.
+    fn advance(&mut self) {
         while let Some(&entry) = self.problem.completes.get(self.level as usize) {
             let slot = self.problem.entries[entry as usize].slot;
             if !has(&self.linearized, slot) {
@@ -568,7 +569,7 @@ impl<'p> Search<'p> {
         }
     }
 
-    /// Takes in the operations that are in flight from this level on.
+    /// Adds the operations that come in flight at this level.
     fn arrive(&mut self) {
         for entry in self.arriving() {
             let slot = self.problem.entries[entry as usize].slot;
@@ -585,8 +586,8 @@ impl<'p> Search<'p> {
         }
     }
 
-    /// The opposite of [`Search::take`], apart from the crash set.
-    fn put_back(&mut self, taken: Taken, level_before: u32) {
+    /// Undoes [`Search::take`], except for the crash set.
+    fn undo(&mut self, taken: Taken, level_before: u32) {
         let Taken::Entry(entry) = taken else { return };
         while self.level > level_before {
             for arrived in self.arriving() {

@@ -1,10 +1,9 @@
-//! [`surviving`]: the configurations that are left just before the completion that none survives.
+//! Finds the configurations that survive until just before the failing completion.
 //!
-//! Whichever algorithm decided, they come from a breadth-first search, and each from an order that is stepped through the model once more. A
-//! search of the whole prefix would cost more than the verdict where a polynomial algorithm gave it. So it begins where
-//! the order that is known stands a hundred completions before the end, and is narrow; and if that is too much, where it
-//! stands twenty or four before. In a history of fewer completions it begins at the beginning, and then all are found, if the
-//! search was not too narrow.
+//! They come from a breadth-first search, whichever algorithm gave the verdict, and each is replayed through the model.
+//! Searching the whole prefix could cost more than a polynomial verdict did. So the search is narrow and starts from
+//! the known order, 100 completions before the end, or 20 or 4 if that is too expensive. Shorter histories are searched
+//! from the start, which finds all configurations unless the beam was too narrow.
 
 use std::cmp::Reverse;
 
@@ -21,32 +20,32 @@ use crate::budget::{Account, Exhausted, Meter, Pace};
 use crate::model::Model;
 use crate::verdict::{Configuration, Surviving};
 
-/// The most configurations that stand in the evidence.
+/// Maximum number of configurations in the evidence.
 pub const CONFIGURATIONS_LIMIT: usize = 8;
 const CANDIDATES_LIMIT: usize = 20;
 const CRASHED_LIMIT: usize = 100;
-/// Completions before the end of the prefix from which to search: the first that does not take too many steps.
+/// Window sizes in completions, tried in order until one needs at most [`STEPS`].
 const WINDOWS: [usize; 3] = [100, 20, 4];
 const STEPS: u64 = 5_000;
-/// Its width at first.
+/// Initial beam width.
 const WIDTH: usize = 16;
 
-/// A place in the order before a failure from which to search.
+/// A point in the known order from which to search.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cut {
-    /// So many steps of the order stand before it.
+    /// Number of steps before it.
     pub at: usize,
-    /// The first completion behind it; `None` if it is the beginning of the history.
+    /// The first completion after it; `None` at the start of the history.
     from: Option<(u64, u64)>,
 }
 
-/// Where to search from. O(n).
+/// Returns the cuts for all window sizes. O(n).
 pub(crate) fn cuts<C>(intervals: &[Interval<C>], ending: &Ending, order: &[u32]) -> Vec<Cut> {
     let completion = |position: u32| {
         intervals[position as usize].completed.map(|completed| (completed.at, completed.index))
     };
     let mut behind: Vec<(u64, u64)> = (0..intervals.len() as u32)
-        .filter(|&position| ending.is_behind(&intervals[position as usize]))
+        .filter(|&position| ending.completes_within(&intervals[position as usize]))
         .filter_map(completion)
         .collect();
     let mut cuts = Vec::new();
@@ -62,7 +61,7 @@ pub(crate) fn cuts<C>(intervals: &[Interval<C>], ending: &Ending, order: &[u32])
     cuts
 }
 
-/// The configurations that are left: `own`, that of `order`, first. `cuts` are places in the order, with the states there.
+/// Returns the surviving configurations, starting with `own`, the one that `order` leads to.
 pub(crate) fn surviving(
     explainer: &Explainer<'_>,
     order: &[u32],
@@ -73,16 +72,16 @@ pub(crate) fn surviving(
     for (cut, state) in cuts {
         let window = Window::of(explainer, &order[..cut.at], cut, state);
         if let Some(found) = window.search(explainer, meter).map_err(|why| why.to_string())? {
-            return Ok(few(own, found));
+            return Ok(select(own, found));
         }
     }
-    Err(format!("a search for others was given up after {STEPS} steps"))
+    Err(format!("the search for other configurations stopped after {STEPS} steps"))
 }
 
-/// What was found, and whether that is all.
+/// Results, and whether they are exhaustive.
 type Known<T> = (Vec<T>, bool);
 
-fn few(own: Configuration, (mut configurations, is_all): Known<Configuration>) -> Surviving {
+fn select(own: Configuration, (mut configurations, is_all): Known<Configuration>) -> Surviving {
     configurations.retain(|other| *other != own);
     configurations.sort_unstable_by(|one, other| {
         let key = |of: &Configuration| Reverse(of.linearized.len());
@@ -96,7 +95,7 @@ fn few(own: Configuration, (mut configurations, is_all): Known<Configuration>) -
     Surviving { configurations, omitted, is_all }
 }
 
-/// The configuration that an order of operations (`placed`) leads to.
+/// Describes the configuration reached by the operations in `placed`.
 pub(crate) fn configuration<'i>(
     explainer: &Explainer<'_>,
     state: &State,
@@ -108,7 +107,7 @@ pub(crate) fn configuration<'i>(
     for interval in placed {
         match interval.completed {
             None => crashed.push(interval.operation),
-            Some(_) if !explainer.ending.is_behind(interval) => linearized.push(interval.operation),
+            Some(_) if !explainer.ending.completes_within(interval) => linearized.push(interval.operation),
             Some(_) => {}
         }
     }
@@ -125,33 +124,33 @@ pub(crate) fn configuration<'i>(
     })
 }
 
-/// The end of a prefix, to be searched from one configuration.
+/// The end of a prefix, to be searched from a single configuration.
 struct Window<'i> {
     state: State,
     is_from_the_beginning: bool,
-    /// What came before and is in flight at the end of the prefix, or crashed.
+    /// Operations before the cut that crashed or are still in flight at the end of the prefix.
     carried: Vec<&'i Interval<Call>>,
-    /// Operations that may come, and such as came before and complete in the window.
+    /// Operations not yet placed, and placed ones that complete within the window.
     intervals: Vec<Interval<Call>>,
-    /// The positions of the latter, in order.
+    /// Positions of the latter, ascending.
     done: Vec<u32>,
 }
 
 impl<'i> Window<'i> {
     fn of(explainer: &Explainer<'i>, before: &[u32], cut: Cut, state: State) -> Self {
         let Explainer { model, intervals: whole, ending, .. } = *explainer;
-        let mut came = vec![false; whole.len()];
-        before.iter().for_each(|&position| came[position as usize] = true);
+        let mut is_placed = vec![false; whole.len()];
+        before.iter().for_each(|&position| is_placed[position as usize] = true);
         let completes_here = |interval: &Interval<Call>| {
             let end = interval.completed.map(|completed| (completed.at, completed.index));
             end.is_some_and(|end| cut.from.is_none_or(|from| end >= from))
         };
         let (mut intervals, mut done) = (Vec::new(), Vec::new());
-        for (interval, came) in whole.iter().zip(came) {
-            if came && completes_here(interval) {
+        for (interval, is_placed) in whole.iter().zip(is_placed) {
+            if is_placed && completes_here(interval) {
                 done.push(intervals.len() as u32);
                 intervals.push(interval.clone());
-            } else if !came
+            } else if !is_placed
                 && ending.has(interval)
                 && (interval.completed.is_some() || !model.is_pure(&interval.call))
             {
@@ -159,11 +158,11 @@ impl<'i> Window<'i> {
             }
         }
         let before = before.iter().map(|&position| &whole[position as usize]);
-        let carried = before.filter(|interval| !ending.is_behind(interval)).collect();
+        let carried = before.filter(|interval| !ending.completes_within(interval)).collect();
         Window { state, is_from_the_beginning: cut.from.is_none(), carried, intervals, done }
     }
 
-    /// What survives; `None` if that takes too many steps.
+    /// Returns the surviving configurations, or `None` if that takes too many steps.
     fn search(
         &self,
         explainer: &Explainer<'_>,
@@ -184,7 +183,7 @@ impl<'i> Window<'i> {
         Ok(Some((configurations, is_all && self.is_from_the_beginning)))
     }
 
-    /// Orders of the window, one to each configuration that survives; `None` if that takes too many steps.
+    /// Returns an order for each surviving configuration, or `None` if that takes too many steps.
     fn orders<const W: usize>(
         &self,
         explainer: &Explainer<'_>,
@@ -213,7 +212,8 @@ impl<'i> Window<'i> {
         }
     }
 
-    /// What an order of the window leads to, stepped through the model. `None` if it is none, which a search never says.
+    /// Replays an order of the window and describes the result. Returns `None` if the order is illegal, which a correct
+    /// search rules out.
     fn configuration(
         &self,
         problem: &Problem,

@@ -151,7 +151,7 @@ impl Model for Counter {
         }
     }
 
-    fn is_past(&self, &holds: &i128, call: &CounterCall) -> bool {
+    fn is_unreachable(&self, &holds: &i128, call: &CounterCall) -> bool {
         let needed = match *call {
             CounterCall::Add(_) => return false,
             CounterCall::Total(read) => i128::from(read),

@@ -135,7 +135,7 @@ impl Model for FencedRegister {
     }
 
     /// Tokens only grow.
-    fn is_past(&self, state: &Guarded, call: &GuardedCall) -> bool {
+    fn is_unreachable(&self, state: &Guarded, call: &GuardedCall) -> bool {
         !self.is_pure(call) && self.step(state, call).is_none()
     }
 

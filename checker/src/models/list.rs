@@ -113,7 +113,7 @@ impl Model for List {
     }
 
     /// A list keeps its elements.
-    fn is_past(&self, holds: &Chain<Value>, call: &ListCall) -> bool {
+    fn is_unreachable(&self, holds: &Chain<Value>, call: &ListCall) -> bool {
         let ListCall::Read(read) = call else { return false };
         let begins = elements(read).get(..holds.len()).is_some_and(|begin| is_equal(holds, begin));
         !begins

@@ -179,7 +179,7 @@ impl Model for Log {
     }
 
     /// A log keeps its records: only a poll beyond its end, or a later offset, may still come true.
-    fn is_past(&self, log: &Chain<Value>, call: &LogCall) -> bool {
+    fn is_unreachable(&self, log: &Chain<Value>, call: &LogCall) -> bool {
         let next = log.len() as u64;
         match call {
             LogCall::Send(_, offset) => offset.is_some_and(|offset| offset < next),

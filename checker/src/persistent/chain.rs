@@ -1,4 +1,4 @@
-//! [`Chain`]: a list that grows and shrinks at its end, each version linked to the one before.
+//! A persistent singly linked list that grows and shrinks at its end.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::hash_of;
 
-/// A list whose versions share everything but their last elements.
+/// A list whose versions share their common prefix.
 pub struct Chain<T> {
     last: Option<Arc<Link<T>>>,
 }
@@ -35,27 +35,27 @@ impl<T> Chain<T> {
         self.last.as_ref().map(|link| &link.value)
     }
 
-    /// The list without its last element, if it has one. O(1).
+    /// Returns the list without its last element, or `None` if it is empty. O(1).
     pub fn without_last(&self) -> Option<Chain<T>> {
         self.last.as_ref().map(|link| link.before.clone())
     }
 
-    /// The elements from the last to the first.
+    /// Iterates from the last element to the first.
     pub fn backwards(&self) -> impl Iterator<Item = &T> {
         std::iter::successors(self.last.as_deref(), |link| link.before.last.as_deref())
             .map(|link| &link.value)
     }
 
-    /// The elements from the first to the last. O(n) time and memory.
+    /// Returns the elements in order. O(n) time and memory.
     pub fn forwards(&self) -> Vec<&T> {
         let mut elements: Vec<&T> = self.backwards().collect();
         elements.reverse();
         elements
     }
 
-    /// About how many bytes this version has for itself.
+    /// Returns the approximate size of the data that this version does not share.
     pub fn own_bytes(&self) -> usize {
-        // The two counters of an Arc, and what an allocator takes for itself.
+        // Includes the reference counts and allocator overhead.
         size_of::<Link<T>>() + 3 * size_of::<usize>()
     }
 
@@ -65,7 +65,7 @@ impl<T> Chain<T> {
 }
 
 impl<T: Hash> Chain<T> {
-    /// The list with `value` behind its last element. O(1).
+    /// Returns the list with `value` appended. O(1).
     pub fn with(&self, value: T) -> Chain<T> {
         let hash = hash_of(&(self.hash(), hash_of(&value)));
         let link = Link { before: self.clone(), value, length: self.len() + 1, hash };
@@ -124,7 +124,7 @@ impl<T: fmt::Debug> fmt::Debug for Chain<T> {
     }
 }
 
-/// One link after the other: a long chain would exhaust the stack if each dropped the one before it.
+/// Iterative, because a recursive drop of a long chain would overflow the stack.
 impl<T> Drop for Chain<T> {
     fn drop(&mut self) {
         let mut next = self.last.take();

@@ -1,4 +1,4 @@
-//! [`Entries`]: a map in order of its keys, whose versions share their entries.
+//! A persistent sorted map.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -7,11 +7,11 @@ use rpds::RedBlackTreeMapSync;
 
 use super::hash_of;
 
-/// A map; a set with values of `()`, a bag with numbers as values.
+/// A map. With `()` values it is a set, and with `usize` values a multiset.
 #[derive(Clone)]
 pub struct Entries<K: Ord, V> {
     entries: RedBlackTreeMapSync<K, V>,
-    /// The sum of the entries' hashes: the same in whatever order they came.
+    /// The sum of the entries' hashes, which is independent of insertion order.
     hash: u64,
 }
 
@@ -20,7 +20,7 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Entries<K, V> {
         Entries { entries: RedBlackTreeMapSync::new_sync(), hash: 0 }
     }
 
-    /// Number of keys. O(1).
+    /// Returns the number of keys. O(1).
     pub fn len(&self) -> usize {
         self.entries.size()
     }
@@ -37,23 +37,23 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Entries<K, V> {
         self.entries.contains_key(key)
     }
 
-    /// The entry with the least key. O(log n).
+    /// Returns the entry with the least key. O(log n).
     pub fn first(&self) -> Option<(&K, &V)> {
         self.entries.first()
     }
 
-    /// The entries in order of their keys.
+    /// Iterates in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.entries.iter()
     }
 
-    /// The map with `value` under `key`. O(log n).
+    /// Returns the map with `key` set to `value`. O(log n).
     pub fn with(&self, key: K, value: V) -> Entries<K, V> {
         let hash = self.hash_without(&key).wrapping_add(hash_of(&(&key, &value)));
         Entries { entries: self.entries.insert(key, value), hash }
     }
 
-    /// The map with nothing under `key`. O(log n).
+    /// Returns the map without `key`. O(log n).
     pub fn without(&self, key: &K) -> Entries<K, V> {
         Entries { hash: self.hash_without(key), entries: self.entries.remove(key) }
     }
@@ -62,29 +62,29 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Entries<K, V> {
         self.get(key).map_or(self.hash, |value| self.hash.wrapping_sub(hash_of(&(key, value))))
     }
 
-    /// About how many bytes this version has for itself.
+    /// Returns the approximate size of the data that this version does not share.
     pub fn own_bytes(&self) -> usize {
-        // The path to the change is new: nodes with two children, colour and entry, the entry and its counters.
+        // An update copies one root-to-leaf path and allocates one entry.
         let path = (usize::BITS - self.len().leading_zeros()) as usize;
         path * 8 * size_of::<usize>() + size_of::<(K, V)>()
     }
 }
 
 impl<K: Ord + Clone + Hash> Entries<K, ()> {
-    /// The set with `key` in it. O(log n).
+    /// Returns the set with `key` added. O(log n).
     pub fn with_member(&self, key: &K) -> Entries<K, ()> {
         if self.contains(key) { self.clone() } else { self.with(key.clone(), ()) }
     }
 }
 
 impl<K: Ord + Clone + Hash> Entries<K, usize> {
-    /// The bag with one more of `key`. O(log n).
+    /// Returns the multiset with the count of `key` incremented. O(log n).
     pub fn with_one_more(&self, key: &K) -> Entries<K, usize> {
         let number = self.get(key).copied().unwrap_or(0);
         self.with(key.clone(), number + 1)
     }
 
-    /// The bag with one less of `key`, if it has any. O(log n).
+    /// Returns the multiset with the count of `key` decremented, or `None` if it is absent. O(log n).
     pub fn with_one_less(&self, key: &K) -> Option<Entries<K, usize>> {
         match *self.get(key)? {
             1 => Some(self.without(key)),
@@ -134,9 +134,9 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// `Some` puts in, `None` takes out.
+        /// `Some` inserts and `None` removes.
         #[test]
-        fn it_is_a_map_whose_hash_depends_on_its_entries_only(steps in proptest::collection::vec((0..4_u32, proptest::option::of(0..3_u32)), 0..40)) {
+        fn matches_a_btree_map_and_hashes_by_content(steps in proptest::collection::vec((0..4_u32, proptest::option::of(0..3_u32)), 0..40)) {
             let (mut entries, mut expected) = (Entries::new(), BTreeMap::new());
             for (key, value) in steps {
                 match value {

@@ -1,4 +1,4 @@
-//! [`Fifo`]: a queue whose versions share their elements.
+//! A persistent FIFO queue.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -7,13 +7,13 @@ use rpds::QueueSync;
 
 use super::hash_of;
 
-/// What the hashes of the elements are weighed with: element i from the end by the i-th power. Odd, hence invertible modulo
-/// 2^64, so that the first element can be taken out of the sum again.
+/// Base of the polynomial rolling hash: the i-th element from the end has weight `BASE`^i. It is odd, and hence
+/// invertible modulo 2^64, so that the first element can be subtracted.
 const BASE: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The inverse of [`BASE`] modulo 2^64.
 const INVERSE: u64 = inverse(BASE);
 
-/// The inverse of an odd number modulo 2^64, by Newton's iteration: each step doubles the number of bits that are right.
+/// Returns the inverse of an odd number modulo 2^64 by Newton's iteration, which doubles the correct bits in each step.
 const fn inverse(number: u64) -> u64 {
     let mut inverse = number;
     let mut step = 0;
@@ -24,12 +24,12 @@ const fn inverse(number: u64) -> u64 {
     inverse
 }
 
-/// First in, first out.
+/// A queue whose versions share their elements.
 #[derive(Clone)]
 pub struct Fifo<T> {
     elements: QueueSync<T>,
     hash: u64,
-    /// The weight of the element that is put in next-to-first: [`BASE`] to the power of the length.
+    /// [`BASE`] to the power of the length.
     power: u64,
 }
 
@@ -50,18 +50,19 @@ impl<T: Clone + Hash> Fifo<T> {
         self.elements.peek()
     }
 
-    /// The elements from the first to the last.
+    /// Iterates from front to back.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.elements.iter()
     }
 
-    /// The queue with `value` behind its last element. O(1).
+    /// Returns the queue with `value` enqueued. O(1).
     pub fn with(&self, value: T) -> Fifo<T> {
         let hash = self.hash.wrapping_mul(BASE).wrapping_add(hash_of(&value));
         Fifo { elements: self.elements.enqueue(value), hash, power: self.power.wrapping_mul(BASE) }
     }
 
-    /// The queue without its first element, if it has one. O(1) amortised in one line of versions.
+    /// Returns the queue without its first element, or `None` if it is empty. O(1), amortized along one line of
+    /// versions.
     pub fn without_first(&self) -> Option<Fifo<T>> {
         let elements = self.elements.dequeue()?;
         let power = self.power.wrapping_mul(INVERSE);
@@ -69,9 +70,9 @@ impl<T: Clone + Hash> Fifo<T> {
         Some(Fifo { elements, hash: self.hash.wrapping_sub(of_first), power })
     }
 
-    /// About how many bytes this version has for itself.
+    /// Returns the approximate size of the data that this version does not share.
     pub fn own_bytes(&self) -> usize {
-        // A node holds the element and the next one, in an Arc each, with what an allocator takes for itself.
+        // A node has two `Arc`s, for the element and the next node, plus allocator overhead.
         size_of::<T>() + 9 * size_of::<usize>()
     }
 }
@@ -117,9 +118,9 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// `Some` puts in, `None` takes out.
+        /// `Some` enqueues and `None` dequeues.
         #[test]
-        fn it_is_a_queue_whose_hash_depends_on_its_elements_only(steps in proptest::collection::vec(proptest::option::of(0..3_u32), 0..40)) {
+        fn matches_a_deque_and_hashes_by_content(steps in proptest::collection::vec(proptest::option::of(0..3_u32), 0..40)) {
             let (mut fifo, mut expected) = (Fifo::new(), VecDeque::new());
             for step in steps {
                 match step {

@@ -1,13 +1,13 @@
-//! Data that versions share: states of models that grow with the history.
+//! Persistent collections for model states that grow with the history.
 //!
-//! A search holds many states that differ by one call each. Here a clone is a counter, a changed version is a few nodes, and
-//! the hash is kept along, so that a model with thousands of values in its state is still stepped and remembered cheaply.
+//! A search holds many states that differ by one call each. These collections share structure and maintain their hashes
+//! incrementally, so cloning is O(1) and a large state is still cheap to update and memoize.
 //!
-//! | structure | for | change | hash | equality |
+//! | type | used for | update | hash | equality |
 //! | --- | --- | --- | --- | --- |
-//! | [`Chain`] | lists, stacks, logs | O(1), at the end | O(1) | as far as the two differ from the end |
-//! | [`Fifo`] | queues | O(1), amortised in one line of versions | O(1) | O(n) where hashes agree |
-//! | [`Entries`] | sets, bags, maps | O(log n) | O(1) | O(n) where hashes agree |
+//! | [`Chain`] | lists, stacks, logs | O(1), at the end | O(1) | linear in the unshared suffix |
+//! | [`Fifo`] | queues | O(1), amortized along one line of versions | O(1) | O(n) if the hashes match |
+//! | [`Entries`] | sets, bags, maps | O(log n) | O(1) | O(n) if the hashes match |
 
 mod chain;
 mod entries;

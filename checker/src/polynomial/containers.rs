@@ -1,33 +1,33 @@
-//! What queue, stack, bag and priority queue have in common: values that come and go, each at most once.
+//! Shared preprocessing for queues, stacks, bags and priority queues.
 //!
-//! **Kind of history.** Every value is inserted by at most one operation ("differentiated", "unambiguous": Bouajjani, Emmi, Enea
-//! and Hamza, "On reducing linearizability to state reachability", ICALP 2015; Lee and Mathur, "Efficient Decrease-and-Conquer
-//! Linearizability Monitoring", OOPSLA 2025). Others are left to the general search.
+//! **Precondition.** Every value is inserted at most once. Such histories are called differentiated or unambiguous
+//! (Bouajjani, Emmi, Enea and Hamza, "On reducing linearizability to state reachability", ICALP 2015; Lee and Mathur,
+//! "Efficient decrease-and-conquer linearizability monitoring", OOPSLA 2025).
 //!
-//! **What did not complete.** Three rules make a history in which every operation takes effect, and every value that is inserted
-//! is removed. They hold for any container of which these are true: (1) what remains of a legal order when all operations of one
-//! value are left out is legal; (2) from every state all values can be removed in some order; (3) beginnings of legal orders are
-//! legal. A queue, a stack, a bag and a priority queue are such containers.
+//! **Incomplete operations.** Three rules produce a history in which every operation takes effect and every inserted
+//! value is removed. They rely on three properties that all four containers have: (1) dropping all operations on one
+//! value from a legal order leaves a legal order; (2) from every state, all values can be removed in some order; (3)
+//! prefixes of legal orders are legal.
 //!
-//! - *An insertion that did not complete, of a value that no completed operation removed, never happened*: by (1) its value can be
-//!   left out of any legal order, and with it a removal that did not complete.
-//! - *An insertion that did not complete, of a value that a completed operation removed, happened* before that removal.
-//! - *A value that no completed operation removed is removed at the end of time*, by an operation that we add, or, if there is one
-//!   that did not complete, by that one, at any time after its invocation. An order for the new history is one for the old: cut
-//!   it off at the first operation placed at the end of time; everything that completed stands before. An order for the old one is
-//!   one for the new: add removals of all that remained, which exist by (2), at the end of time.
+//! - *An incomplete insertion whose value no completed operation removed is dropped*, along with any incomplete removal
+//!   of it. By (1), this preserves every legal order.
+//! - *An incomplete insertion whose value a completed operation removed took effect* before that removal.
+//! - *A value that no completed operation removed is removed by the end of time*: by its incomplete removal if it has
+//!   one, at any time after the invocation, and otherwise by an added operation at the end of time. An order of the new
+//!   history gives one of the old when it is cut at the first operation placed at the end of time, since all completed
+//!   operations come before that. An order of the old history gives one of the new when removals of the remaining
+//!   values are appended, which exist by (2).
 //!
-//! A call of `Empty` that did not complete changes nothing. A removal that crashed without a result may have taken anything; what of
-//! that is in `unknown`.
+//! An incomplete `Empty` has no effect. Crashed removals without a result are handled in `unknown`.
 //!
-//! **Tightening.** A value is inserted before it is removed. If its insertion has the span [e, e'] and its removal [d, d'], the
-//! insertion happens by min(e', d') and the removal not before max(d, e); if d' < e there is no order. From here on spans are
-//! tight.
+//! **Tightening.** A value is inserted before it is removed. If its insertion has the span [e, e'] and its removal [d,
+//! d'], the insertion happens by min(e', d') and the removal not before max(d, e). If d' < e, there is no order. From
+//! here on, all spans are tight.
 //!
-//! **Core.** If then the insertion's span ends before the removal's begins, the value is certainly in the container between the
-//! two: the open interval of ranks between them is its *core*. No `Empty` can be placed within the core of any value. A value
-//! without a core can be inserted and removed at one rank, any of the removal's beginning to the insertion's end. An end of a
-//! core is never the beginning of another, since the one is an invocation (or the end of time) and the other a completion.
+//! **Core.** If the insertion's span ends before the removal's begins, the value is certainly in the container in
+//! between. This open interval of ranks is its *core*. No `Empty` can be placed inside a core. A value without a core
+//! can be inserted and removed at a single rank, anywhere from the start of the removal to the end of the insertion. No
+//! core ends where another begins, because cores end at invocations (or the end of time) and begin at completions.
 
 use rustc_hash::FxHashMap;
 
@@ -37,53 +37,53 @@ use super::ranks::{Ranked, Span, sorted_by_rank};
 use super::{Answer, ByRank, ByRole, Wanted, unknown};
 use crate::class::Role;
 
-/// A value's insertion and removal, both of which happen.
+/// The insertion and removal of one value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Element {
-    /// Position of the operation that inserts it.
+    /// Position of the insertion.
     pub insert: u32,
-    /// Position of the operation that removes it; none was added to remove it at the end of time.
+    /// Position of the removal; `None` for an added removal at the end of time.
     pub remove: Option<u32>,
-    /// When it is inserted, tightened.
+    /// Tightened span of the insertion.
     pub enters: Span,
-    /// When it is removed, tightened.
+    /// Tightened span of the removal.
     pub leaves: Span,
 }
 
 impl Element {
-    /// The open interval in which it is certainly there.
+    /// Returns the open interval in which the value is certainly present.
     pub fn core(&self) -> Option<Span> {
         let core = Span { from: self.enters.by, by: self.leaves.from };
         (core.from < core.by).then_some(core)
     }
 }
 
-/// A call that found nothing there.
+/// An operation that found the container empty.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Emptiness {
     pub operation: u32,
     pub span: Span,
 }
 
-/// A history of a container in which all operations happen and all values leave.
+/// A history in which every operation takes effect and every value is removed.
 #[derive(Debug)]
 pub(super) struct Container {
-    /// In the order in which the values are prepared.
+    /// In the order of [`Values`].
     pub elements: Vec<Element>,
-    /// In order of position.
+    /// Sorted by position.
     pub empties: Vec<Emptiness>,
-    /// Removals that crashed without a result: when they were invoked, ascending, and their positions.
+    /// Invocation rank and position of each crashed removal without a result, sorted.
     pub crashed_removals: Vec<(u32, u32)>,
     /// The end of time.
     pub end: u32,
 }
 
-/// The algorithm for a kind of containers.
+/// The algorithm for one type of container.
 pub(super) struct Containers<'c> {
     pub values: Values<'c>,
-    /// All operations but crashed removals, in an order if there is one.
+    /// Orders all operations except crashed removals, if possible.
     pub order: fn(&Container) -> Option<Vec<u32>>,
-    /// What crashed removals are matched by ([`unknown::decide`]).
+    /// Computes the deadlines for [`unknown::decide`], if the type supports crashed removals.
     pub deadlines: fn(&Container) -> Option<Vec<u32>>,
 }
 
@@ -96,16 +96,16 @@ impl ByRank for Containers<'_> {
     }
 }
 
-/// The operations of a history by the value that they are on.
+/// The operations of a history, grouped by value.
 #[derive(Debug)]
 pub(super) struct Values<'c> {
-    /// In order of the first mention.
+    /// In order of first occurrence.
     mentions: Vec<Mentions<'c>>,
     empties: Vec<u32>,
     crashed_removals: Vec<u32>,
 }
 
-/// The operations on a value, by position.
+/// Positions of the operations on one value.
 #[derive(Debug)]
 struct Mentions<'c> {
     value: &'c Value,
@@ -115,7 +115,7 @@ struct Mentions<'c> {
 }
 
 impl<'c> Values<'c> {
-    /// Sorts `operations` by value; `None` if they are not of the kind above. O(n).
+    /// Groups `operations` by value. Returns `None` if the precondition fails. O(n).
     pub fn new(operations: &[ByRole<'c>]) -> Option<Values<'c>> {
         let mut mentions: Vec<Mentions<'c>> = Vec::new();
         let mut by_value: FxHashMap<&'c Value, usize> = FxHashMap::default();
@@ -145,13 +145,13 @@ impl<'c> Values<'c> {
         Some(Values { mentions, empties, crashed_removals })
     }
 
-    /// The same in order of value, as are then the elements gathered.
+    /// Sorts the values, and hence the elements of each [`Container`], in ascending order.
     pub fn ascending(mut self) -> Values<'c> {
         self.mentions.sort_unstable_by_key(|mentions| mentions.value);
         self
     }
 
-    /// The container that they make, as far as they are there and completed. O(n).
+    /// Builds the container for the operations present in `ranked`. O(n).
     fn gather(&self, ranked: &Ranked) -> Result<Container, Contradiction> {
         let mut elements = Vec::with_capacity(self.mentions.len());
         for mentions in &self.mentions {
@@ -167,11 +167,11 @@ impl<'c> Values<'c> {
     }
 }
 
-/// A value left that was never inserted, or left twice, or before it was inserted: there is no order for any container.
+/// A value was removed twice, or before or without its insertion. No container allows that.
 struct Contradiction;
 
 impl<'c> Mentions<'c> {
-    /// The element that it is, if it was ever there.
+    /// Returns the value's element, or `None` if it was never inserted.
     fn element(&self, ranked: &Ranked) -> Result<Option<Element>, Contradiction> {
         let enters = self.insert.and_then(|insert| ranked.span(insert));
         let removal = self.removal(ranked)?;
@@ -194,7 +194,7 @@ impl<'c> Mentions<'c> {
         }))
     }
 
-    /// The removal that happened, or of those that did not complete the one invoked first, which can do what any other can.
+    /// Returns the completed removal or else the earliest incomplete one, which can stand in for any other.
     fn removal(&self, ranked: &Ranked) -> Result<Option<(u32, Span)>, Contradiction> {
         let mut best: Option<(u32, Span)> = None;
         for &remove in self.remove.iter().chain(&self.remove_again) {
@@ -212,7 +212,7 @@ impl<'c> Mentions<'c> {
 }
 
 impl Container {
-    /// Where the container may be empty, by the cores of those elements for which `counts` says so. O(n α(n)).
+    /// Returns the ranks outside the cores of the elements selected by `counts`. O(n α(n)).
     pub fn gaps(&self, counts: impl Fn(usize) -> bool) -> Gaps {
         let mut gaps = Gaps::new(self.end);
         for (number, element) in self.elements.iter().enumerate() {
@@ -224,11 +224,11 @@ impl Container {
     }
 }
 
-/// What an algorithm places at a rank. At equal ranks removals come first, and insertions last.
+/// An operation to place at a rank. At equal ranks, removals come first and insertions last.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step<'a> {
     Removal(&'a Element),
-    /// The value comes and leaves.
+    /// An insertion directly followed by its removal.
     Visit(&'a Element),
     Empty(u32),
     Insertion(&'a Element),
@@ -244,8 +244,8 @@ impl Step<'_> {
     }
 }
 
-/// The operations, placed at ranks, up to the end of time. What has the same turn at the same rank keeps its order. O(n).
-pub(super) fn read_off(container: &Container, steps: &[(u32, Step<'_>)]) -> Vec<u32> {
+/// Sorts the steps stably by rank and kind, and returns their operations up to the end of time. O(n).
+pub(super) fn to_order(container: &Container, steps: &[(u32, Step<'_>)]) -> Vec<u32> {
     let order = sorted_by_rank(steps.len(), 3 * container.end + 2, |number| {
         let (rank, step) = steps[number];
         3 * rank + step.turn()
@@ -268,11 +268,11 @@ pub(super) fn read_off(container: &Container, steps: &[(u32, Step<'_>)]) -> Vec<
     operations
 }
 
-/// The ranks that lie in none of some open intervals of which no beginning is another's end. All together take O(n α(n)).
+/// The ranks outside a set of open intervals, none of which begins where another ends. All operations together take O(n
+/// α(n)).
 #[derive(Debug)]
 pub(super) struct Gaps {
-    /// For each rank, one that is not behind the first from it on between which and the next there is no interval; itself if
-    /// it is that rank (a forest, as for disjoint sets).
+    /// A union-find forest. The root of a rank is the first rank r from there on such that (r, r + 1) is uncovered.
     towards: Vec<u32>,
 }
 
@@ -289,10 +289,9 @@ impl Gaps {
         }
     }
 
-    /// The first rank in `span` that lies in none of the intervals.
+    /// Returns the first rank in `span` that lies in no interval.
     ///
-    /// A rank lies in an interval if and only if what is on both sides of it is covered: were it not in one, the intervals
-    /// on its two sides would end and begin with it.
+    /// A rank lies in an interval if and only if both sides of it are covered, because intervals never touch.
     pub fn first_in(&mut self, span: Span) -> Option<u32> {
         let is_behind_a_gap = span.from > 0 && self.first_free(span.from - 1) < span.from;
         let first = if is_behind_a_gap { span.from } else { self.first_free(span.from) };

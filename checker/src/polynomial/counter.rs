@@ -1,14 +1,13 @@
-//! Counters to which the same positive number is added again and again: O(n log n), by [`Counting`].
+//! Counters whose increments all have the same positive amount. O(n log n), using [`Counting`].
 //!
-//! With different numbers the question which of them make up a total is already hard (subset sum), so those histories are left to
-//! the general search. With one number, d, the counter shows 0, d, 2d, … one after the other, and additions differ only in when they
-//! happen. A total that is not a multiple of d, or negative, has no order. From here on d is 1, and a reader of v saw exactly v
-//! additions.
+//! With different amounts, even explaining one total is the subset-sum problem, so those histories go to the general
+//! search. With a single amount d, the counter takes the values 0, d, 2d, …, and increments differ only in their
+//! timing. A total that is negative or not a multiple of d is a violation. Dividing by d, a reader of v saw exactly v
+//! increments.
 //!
-//! Of an addition that did not complete *and whose total is known* (in flight at the end of a prefix) it is not
-//! clear whether it should happen, as long as there are others that could take its place; where all additions returned a total
-//! there are none: it happened if its total was reached and is nobody else's, the one invoked first if there are several. With others
-//! there this is left to the general search.
+//! An increment that is in flight at the end of a prefix may have a known total. If all increments return totals, it
+//! took effect exactly if its total was reached and belongs to no other increment; of several, the earliest counts. If
+//! some increments return no total, they could take its place, and the general search decides.
 
 use super::counting::{Counting, Reader};
 use super::ranks::Ranked;
@@ -16,14 +15,14 @@ use super::{Answer, ByRank, ByRole, Wanted};
 use crate::class::Role;
 
 pub(super) struct Counter {
-    /// With totals as multiples of what is added.
+    /// Totals are in units of the increment.
     counting: Counting,
-    /// Operations with a total that a counter never has.
+    /// Operations with a total that the counter can never have.
     impossible: Vec<u32>,
 }
 
 impl Counter {
-    /// Prepares a history of a counter; `None` if it is not of the kind that can be decided.
+    /// Returns `None` if the history does not meet the preconditions.
     pub fn new(operations: &[ByRole<'_>]) -> Option<Counter> {
         let addend = operations.iter().find_map(|operation| match operation.call {
             Some(Role::Add(addend) | Role::AddAndTotal(addend, _)) => Some(addend),
@@ -45,7 +44,7 @@ impl Counter {
                 _ => return None,
             };
             let least = if is_addition { addend } else { 0 };
-            // More than there are operations is as impossible as a fraction.
+            // A total above the number of operations is impossible too.
             match u32::try_from(total / addend) {
                 Ok(times) if total % addend == 0 && total >= least && times as usize <= operations.len() => {
                     if is_addition {

@@ -1,84 +1,85 @@
-//! [`Counting`]: things that are added one by one, and observations of how many there are.
+//! The common core of `counter` and `log`: additions, and readers that observe how many have happened.
 //!
-//! What `counter` and `log` have in common: additions that differ only in when they happen, except that of some it is known which one
-//! they are (the first, the second, …); and readers that each saw at least so many and at most so many.
+//! Additions differ only in their timing, except that some have a known number: the first, the second, and so on. Each
+//! reader saw at least v and at most w additions.
 //!
-//! **Ranks of the steps.** Let V be the greatest number that some completed operation knows to be reached. The j-th addition happens at rank
-//! cⱼ, c₁ ≤ c₂ ≤ … . A reader of at least v and at most w has a place if and only if its span meets [c_v, c_{w+1}]. So there is an order if
-//! and only if additions can be given ranks in their spans such that
+//! **Ranks of the additions.** Let V be the greatest number that a completed operation proves to be reached. The j-th
+//! addition happens at rank cⱼ, with c₁ ≤ c₂ ≤ … . A reader can be placed if and only if its span meets [c_v, c_{w+1}].
+//! So an order exists if
+//! and only if the additions can be given ranks in their spans such that:
 //!
-//! - the j-th of them, in order of rank, is in the window [lⱼ, hⱼ] for j ≤ V: lⱼ is the last beginning of a reader of less than j (at most),
-//!   hⱼ the first end of a reader of j or more (at least);
-//! - all others are at least at l_{V+1};
-//! - and for each reader of at most w ≥ V, no more than w additions are before its beginning.
+//! - for j ≤ V, the j-th is in the window [lⱼ, hⱼ], where lⱼ is the last start of a reader with w < j and hⱼ is the
+//!   first end of a reader with v ≥ j;
+//! - all others are at l_{V+1} or later;
+//! - for each reader with w ≥ V, at most w additions come before its start.
 //!
-//! An addition that is known to be the v-th is in addition that one. For that its span is added to the windows: its beginning to lⱼ for
-//! j ≥ v, its end to hⱼ for j ≤ v. Both bounds grow with j.
+//! An addition with the known number v must also be the v-th. Its span is folded into the windows: its start into lⱼ
+//! for j ≥ v, and its end into hⱼ for j ≤ v. Both bounds are monotonic in j.
 //!
-//! **Windows for additions.** It is enough to give to each j ≤ V another addition whose span meets its window (the one known to be the v-th
-//! to v), and to have all others that completed end no earlier than l_{V+1}. For put each at the *last* common rank of span
-//! and window, those behind V at their ends, and sort the ranks: since the bounds of the windows
-//! grow with j, the j-th rank is again in the j-th window. (Ranks of the additions whose number is known are chosen last, each as
-//! high as its window and the rank behind it allow; this is at least the rank before it, because h grows.)
+//! **Matching.** It suffices to match each j ≤ V with a distinct addition whose span meets its window (numbered
+//! additions with their own numbers), such that every other completed addition ends at l_{V+1} or later. Put each
+//! matched addition at the *last* rank common to its span and window, put the others at their ends, and sort. Since the
+//! bounds are monotonic, the j-th rank is again in the j-th window. Numbered additions are placed last, each as late as
+//! its window and its successor allow; that is no earlier than its predecessor, because h is monotonic.
 //!
-//! **Who goes where.** Go through j = 1, 2, … V and give to each that is not taken by an addition of that number, of the
-//! additions not yet used whose span meets the window, the one that ends first. If a solution exists that agrees with the choices before
-//! j, one exists that agrees with this one as well. Say that it gives y to j, and the choice was x, which ends no later. If x has a
-//! later place j′, the two can change places: x meets the window of j by choice, and y that of j′, since it begins by hⱼ ≤ h_{j′} and
-//! ends no earlier than x. If x has no place before V, it completed, in which case y, which ends no earlier than x, can be behind V
-//! in its stead; or it did not complete, in which case y did not either, and can be left out. ∎
+//! **Greedy choice.** For j = 1, …, V without a numbered addition, take the unused addition that ends first among those
+//! that meet the window. If some solution agrees with the choices before j, one agrees with this choice too. Suppose
+//! that it gives y to j where the greedy choice is x, which ends no later. If x has a later place j′, swap them: x
+//! meets window j by construction, and y meets window j′ because it starts by hⱼ ≤ h_{j′} and ends no earlier than x.
+//! If x is unmatched and completed, y can follow V in its place, since y ends no earlier. If x is unmatched and
+//! incomplete, so is y, which can be dropped. ∎
 //!
-//! **Readers of at most w ≥ V.** Of the additions before such a reader's beginning f there are, in every order, those of the windows that end
-//! before f, and all others that ended before f. By the exchange above the choice has, for each j, as many additions that
-//! end before f in the first j windows as any; so as few as possible are left over. Since each is put as late as it can be, no more are before f
-//! than must be. ∎
+//! **Readers with w ≥ V.** In every order, the additions before such a reader's start f include those of the windows
+//! that end before f, and all others that ended before f. By the exchange argument, for each j the greedy choice has as
+//! many additions that end before f in the first j windows as any matching, so it leaves the fewest over. Each is
+//! placed as late as possible, so no more precede f than must. ∎
 //!
-//! **What did not complete.** Additions may happen; their spans never end, so they are the last to be chosen, and those left over
-//! never happened. Of an addition that did not complete *and whose number is known* all the same, it must be clear whether it happens: that is the
-//! caller's duty. Here it does if its number is at most V and nobody else's, the one invoked first if there are several.
+//! **Incomplete additions.** Their spans never end, so they are chosen last, and unmatched ones are dropped. An
+//! incomplete addition with a known number takes effect if that number is at most V and belongs to no other; of
+//! several, the earliest counts. The caller must ensure that this rule is exact for its history.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::ranks::{Ranked, Span};
 
-/// An observation of how many there are.
+/// An observation of the number of additions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader {
     pub position: u32,
     pub at_least: u32,
-    /// `u32::MAX` if it says nothing of that.
+    /// `u32::MAX` if there is no upper bound.
     pub at_most: u32,
 }
 
 /// Additions and readers, by position.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counting {
-    /// Additions of which nobody knows which one they are.
+    /// Additions with unknown numbers.
     pub adds: Vec<u32>,
-    /// Additions with their numbers, from 1 on.
+    /// Additions with their numbers, counted from 1.
     pub numbered: Vec<(u32, u32)>,
     pub readers: Vec<Reader>,
 }
 
-/// Where one is added.
+/// The constraints on the j-th addition.
 #[derive(Clone, Copy)]
 struct Window {
-    /// l and h.
+    /// [lⱼ, hⱼ].
     span: Span,
-    /// The addition of this number.
+    /// The addition known to be the j-th.
     numbered: Option<u32>,
 }
 
 impl Counting {
-    /// All that happens, in an order, if there is one.
+    /// Returns a linearization, if there is one.
     pub fn order(&self, ranked: &Ranked) -> Option<Vec<u32>> {
         let windows = self.windows(ranked)?;
         let placed = self.place(ranked, &windows)?;
-        self.read_off(ranked, &windows, placed)
+        self.to_order(ranked, &windows, placed)
     }
 
-    /// Those for 1…V, and the one behind with h at the end; nothing if two additions have the same number.
+    /// Returns the windows for 1…V + 1, or `None` if two completed additions have the same number.
     fn windows(&self, ranked: &Ranked) -> Option<Vec<Window>> {
         let readers =
             || self.readers.iter().filter_map(|reader| Some((reader, ranked.completed(reader.position)?)));
@@ -87,7 +88,7 @@ impl Counting {
         let greatest =
             readers().map(|(reader, _)| reader.at_least).chain(numbers).max().unwrap_or(0) as usize;
         let open = Window { span: Span { from: 0, by: ranked.end }, numbered: None };
-        // By number, from 0 to V + 1.
+        // Indexed from 0 to V + 1.
         let mut windows = vec![open; greatest + 2];
         for (reader, span) in readers() {
             let at = &mut windows[reader.at_least as usize].span;
@@ -125,7 +126,7 @@ impl Counting {
         Some(windows)
     }
 
-    /// The additions without a number that happen, with their ranks, in order of rank.
+    /// Returns the rank and position of each unnumbered addition that takes effect, sorted.
     fn place(&self, ranked: &Ranked, windows: &[Window]) -> Option<Vec<(u32, u32)>> {
         let with_span = |&add: &u32| ranked.span(add).map(|Span { from, by }| (from, by, add));
         let mut adds: Vec<(u32, u32, u32)> = self.adds.iter().filter_map(with_span).collect();
@@ -142,7 +143,7 @@ impl Counting {
                 begun.push(Reverse((by, add)));
             }
             if window.numbered.is_none() {
-                // If even the first to end ends too early, it has no place at all.
+                // If the earliest-ending addition misses this window, it misses all later ones.
                 let Reverse((by, add)) = begun.pop()?;
                 placed.push((by.min(window.span.by), add));
                 if by < window.span.from {
@@ -162,8 +163,8 @@ impl Counting {
         Some(placed)
     }
 
-    /// All that happens, in order; nothing if there are too many before a reader.
-    fn read_off(&self, ranked: &Ranked, windows: &[Window], placed: Vec<(u32, u32)>) -> Option<Vec<u32>> {
+    /// Merges additions and readers into one order. Returns `None` if too many additions precede a reader.
+    fn to_order(&self, ranked: &Ranked, windows: &[Window], placed: Vec<(u32, u32)>) -> Option<Vec<u32>> {
         let mut placed = placed.into_iter();
         let (_, windows) = windows.split_last()?;
         let mut additions: Vec<(u32, u32)> = Vec::new();
@@ -177,7 +178,7 @@ impl Counting {
         for behind in (1..additions.len()).rev() {
             additions[behind - 1].0 = additions[behind - 1].0.min(additions[behind].0);
         }
-        // With the number of additions before each.
+        // (number of preceding additions, start, position)
         let mut readers: Vec<(u32, u32, u32)> = Vec::new();
         for reader in &self.readers {
             let Some(span) = ranked.completed(reader.position) else { continue };

@@ -1,22 +1,21 @@
-//! Where a polynomial algorithm's "no" begins, for all classes alike.
+//! Locates the violation that a polynomial algorithm found.
 //!
-//! **The shortest prefix.** A prefix of a history ends with a completion. What completed by then is required; what was invoked
-//! by then may be left out, and is known by what it returned later. If a prefix cannot be linearized, no longer one can: from an
-//! order of the longer prefix leave out everything behind the last required operation of the shorter one. What is left
-//! is legal, as a prefix of a legal order is, and it has in it only operations invoked before the end of the shorter prefix:
-//! one invoked later comes after all that completed by then, hence after the last of them. So the shortest prefix is found by
-//! bisection, with O(log n) calls of the algorithm.
+//! **The shortest prefix.** A prefix ends with a completion. Operations completed by then are required; those in flight
+//! are optional, and have the results that they returned later. If a prefix is not linearizable, no longer one is.
+//! Proof: cut an order of the longer prefix after the last required operation of the shorter one. The result is legal,
+//! and every operation in it was invoked within the shorter prefix, because one invoked later follows all required
+//! ones. Bisection therefore finds the shortest non-linearizable prefix with O(log n) runs of the algorithm.
 //!
-//! **The order before it.** The algorithm's own order of the longest prefix that *can* be linearized. It has all that completed;
-//! that no other order has more of those in flight is not claimed.
+//! **The order before it** is the algorithm's linearization of the longest linearizable prefix. It contains all
+//! completed operations, but not necessarily as many operations in flight as possible.
 
 use super::{Answer, Partition, Wanted};
 use crate::budget::Meter;
 use crate::linearizable::{Failure, Interval, Order, guarded};
 use crate::verdict::{CutShort, ExplanationPart};
 
-/// Where `intervals`, prepared as `partition`, cannot be linearized. `None` if the algorithm does not know what to say of some
-/// prefix. When the budget runs out, it is the shortest of the prefixes that were tried.
+/// Finds the shortest non-linearizable prefix or, if the budget runs out, the shortest one tried. Returns `None` if the
+/// algorithm cannot decide some prefix.
 pub(crate) fn failure<C>(
     intervals: &[Interval<C>],
     partition: &Partition<'_>,
@@ -45,18 +44,18 @@ pub(crate) fn failure<C>(
     Some(Failure { blocked, order, cut_short })
 }
 
-/// So many completions can be linearized; with so many it is known that they cannot.
+/// Prefix lengths, in completions, that are known to be linearizable and non-linearizable.
 struct Bounds {
     possible: usize,
     impossible: usize,
 }
 
-/// The prefixes of a partition, by the number of completions in them.
+/// The prefixes of a partition, identified by their number of completions.
 struct Prefixes<'p, 'c> {
     partition: &'p Partition<'c>,
-    /// Positions of the operations that completed, in order of completion.
+    /// Positions of the completed operations, in order of completion.
     by_completion: Vec<u32>,
-    /// For each operation the number of its completion; `u32::MAX` for none.
+    /// Each operation's index in `by_completion`, or `u32::MAX`.
     rank: Vec<u32>,
 }
 
@@ -77,8 +76,8 @@ impl<'p, 'c> Prefixes<'p, 'c> {
         Prefixes { partition, by_completion, rank }
     }
 
-    /// Brings the bounds together; an order (of positions) of the longest prefix that is possible. `None` if the algorithm
-    /// cannot tell.
+    /// Bisects until the bounds are adjacent, and returns an order of the longest linearizable prefix. Returns `None`
+    /// if the algorithm cannot decide some prefix.
     fn narrow(&self, bounds: &mut Bounds, meter: &Meter<'_>) -> Result<Option<Vec<u32>>, String> {
         while bounds.impossible - bounds.possible > 1 {
             meter.check_time().map_err(|why| why.to_string())?;
@@ -96,7 +95,7 @@ impl<'p, 'c> Prefixes<'p, 'c> {
         Ok(self.decide(bounds.possible, Wanted::Order).flatten())
     }
 
-    /// An order of the prefix with so many completions, if there is one; nothing at all if the algorithm cannot tell.
+    /// Returns `None` if the algorithm cannot decide this prefix, and otherwise its linearization, if any.
     fn decide(&self, completions: usize, order: Wanted) -> Option<Option<Vec<u32>>> {
         let is_required = |position: u32| (self.rank[position as usize] as usize) < completions;
         match self.partition.decide_prefix(self.by_completion[completions - 1], is_required, order)? {

@@ -1,34 +1,34 @@
-//! Registers whose value can be appended to: texts that get longer, and vectors that get one more element.
+//! Registers with appends, on strings or vectors.
 //!
-//! Where every value that is observed can have come about in one way only, each append is an operation that the [algorithm for
-//! registers](super::register) knows:
+//! If every observed value has only one possible derivation, each append translates to an operation of the [register
+//! algorithm](super::register):
 //!
-//! - Some completed operation observed a value with this append in it. Then it was done to what stands before it in that value, and is a
-//!   compare-and-set of that to the same with the addition.
-//! - Nobody observed it. Then it is a write of a value of its own, which nobody reads.
+//! - An append that is part of a value observed by a completed operation becomes a compare-and-set from the preceding
+//!   prefix of that value to the extended one.
+//! - An unobserved append becomes a write of a fresh value that is never read.
 //!
-//! # Why nothing changes
+//! # Correctness
 //!
-//! Call a plain write (or the initial value, or the new value of a compare-and-set) followed by appends a *path*: the register goes along
-//! a path from each such write on. Every observed value is the end of one path only, of all that the operations of the history could make; if
-//! not, this algorithm does not apply. The paths of what completed operations observed, and all their beginnings, are *seen*.
+//! A *path* is a base value (the initial one, a write, or the new value of a compare-and-set) followed by appends. The
+//! precondition is that every observed value is the result of only one path that the history's operations could form.
+//! The paths that completed operations observed, and their prefixes, are *seen*.
 //!
-//! *From an order of the history to one of the translation.* Whoever observed a value found the register at the end of its path, so all
-//! operations on it took effect there. An append happens once, so two seen paths cannot both end in it unless they are the same
-//! one; if they do, there is no order. So wherever a seen append stands in the order, the register was at the seen path before it, and its
-//! compare-and-set is legal. All others are writes, and legal anywhere.
+//! *From an order of the history to one of the translation.* An observer found the register at the end of its path, so
+//! all operations of the path took effect there. An append happens once, so if two different seen paths end in it,
+//! there is no order. Hence a seen append always finds the register at the seen path before it, and its compare-and-set
+//! is legal. All other appends become writes, which are always legal.
 //!
-//! *And back.* Go through an order of the translation. If the register there holds the value of a path, then it is at the end of that path
-//! here: a write begins one, and a compare-and-set of an append goes from the path before it to the next. If it holds the value of an append
-//! that nobody observed, it is at some path that ends in this append, and no completed operation there observes anything until the next write.
-//! Appending is legal wherever the register can be ([`Kind`]). ∎
+//! *Conversely*, follow an order of the translation. Whenever its register holds the value of a path, the original is
+//! at the end of that path: a write starts a path, and each translated append extends it. Whenever it holds the value
+//! of an unobserved append, the original is at some path that ends in that append, and no completed operation observes
+//! anything until the next write. Appends are legal in every reachable state ([`Kind`]). ∎
 //!
-//! *Observations of inequality* (`CompareUnequal`) are true of the value of an unobserved append only if no path that ends in
-//! an append makes the value that they name; if one does, this algorithm does not apply.
+//! A failed comparison (`CompareUnequal`) is true of an unobserved append's value only if no path that ends in an
+//! append produces the compared value. Otherwise this algorithm does not apply.
 //!
-//! In a prefix of the history fewer operations have completed, and less is seen: so the translation is made for each prefix again.
+//! Less is seen in a prefix of the history, so the translation is repeated for each prefix.
 //!
-//! O(total length of the observed values × number of different lengths of what is appended), and then what a register takes.
+//! O(total length of the observed values × number of distinct append lengths), plus the register algorithm.
 
 use std::cmp::Reverse;
 
@@ -40,22 +40,23 @@ use super::register::{Call, INITIAL, NONE, Register};
 use super::{Answer, ByRank, Wanted};
 use crate::class::Role;
 
-/// The number of a value that nothing in the history can make.
+/// The ID of any value that the history cannot produce.
 const NOWHERE: u32 = INITIAL + 1;
-/// If writes or appends have more different lengths than this, finding out how a value came about would take too long.
+/// Maximum number of distinct lengths of writes or appends. More would make parsing too slow.
 const LENGTHS_LIMIT: usize = 32;
 
-/// What a register that is appended to holds, wherever it can be.
+/// The type of every value that a register with appends can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Texts or nothing, and texts are appended.
+    /// Strings or nil; strings are appended.
     Texts,
-    /// Vectors or nothing, and any elements are appended. Where nothing can be there, no element is a text: that would make a text.
+    /// Vectors or nil; elements are appended. If nil can occur, no element is a string, because appending one to nil
+    /// gives a string.
     Vectors,
 }
 
 impl Kind {
-    /// That of a history of these calls. `None` if an append could be refused, or do something else, because of what is there.
+    /// Infers the type from the calls. Returns `None` if an append's legality or meaning could depend on the state.
     pub fn of<'v>(initial: &'v Value, roles: impl Iterator<Item = Role<'v>>) -> Option<Kind> {
         let (mut are_texts, mut are_vectors, mut has_nil) = (true, true, false);
         let mut note = |written: &Value| {
@@ -81,7 +82,7 @@ impl Kind {
     }
 }
 
-/// What can be appended to, or is appended.
+/// A string or a vector, or a slice of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Text<'v> {
     Characters(&'v [u8]),
@@ -112,11 +113,11 @@ impl<'v> Text<'v> {
     }
 }
 
-/// Texts by what they are, each with a number; and whether several operations have it.
+/// An index of texts. Each has an ID, and a flag for whether several operations use it.
 #[derive(Default)]
 struct Texts<'v> {
     numbers: FxHashMap<Text<'v>, (u32, bool)>,
-    /// In order.
+    /// The distinct lengths, sorted.
     lengths: Vec<usize>,
 }
 
@@ -136,18 +137,18 @@ impl<'v> Texts<'v> {
     }
 }
 
-/// A history of a register that is appended to.
+/// A preprocessed history of a register with appends.
 pub(super) struct Growing {
-    /// By position. Appends are writes of a value of their own.
+    /// Indexed by position. Appends appear as writes of fresh values.
     calls: Vec<Call>,
-    /// Positions of appends with the values of paths that end in them.
+    /// Each append's position, paired with each path that ends in it.
     appended: Vec<(u32, u32)>,
-    /// For each value of a path what the register held before its last step; [`NONE`] before a plain write.
+    /// For each path, the value before its last step; [`NONE`] for a plain write.
     before: Vec<u32>,
 }
 
 impl Growing {
-    /// Prepares a history of calls with these roles; `None` if some observed value can have come about in several ways.
+    /// Returns `None` if an observed value has several derivations.
     pub fn new<'v>(
         initial: &'v Value,
         roles: impl ExactSizeIterator<Item = Option<Role<'v>>> + Clone,
@@ -156,7 +157,7 @@ impl Growing {
         let mut paths = Paths::new(initial);
         let mut calls = Vec::with_capacity(roles.len());
         for (position, role) in (0..).zip(roles.clone()) {
-            // What is observed is found out when all is known that was written.
+            // Observed values are resolved below, once all writes are known.
             calls.push(match role? {
                 Role::Write(value) => Call::Write(paths.write(value)?),
                 Role::Append(value) => Call::Write(paths.append(kind, value, position)?),
@@ -193,7 +194,7 @@ impl Growing {
         Some(Growing { calls, appended, before: paths.before })
     }
 
-    /// For each value whether it is one of a path that a completed operation saw, or a beginning of such a path.
+    /// Returns for each value whether it is a prefix of a path that a completed operation observed.
     fn seen(&self, ranked: &Ranked) -> Vec<bool> {
         let mut is_seen = vec![false; self.before.len()];
         for (position, &call) in (0..).zip(&self.calls) {
@@ -226,7 +227,7 @@ impl ByRank for Growing {
     }
 }
 
-/// How much of a text can be there, the least last: each with the end of a path that makes so much, and whether there are several.
+/// The parser's worklist, longest prefix first: a prefix length, a path that produces it, and whether others do too.
 #[derive(Default)]
 struct Reached(Vec<(usize, (u32, bool))>);
 
@@ -239,18 +240,18 @@ impl Reached {
     }
 }
 
-/// All that operations write and append, and the paths that lead to what was observed.
+/// The writes and appends of a history, and the paths to its observed values.
 struct Paths<'v> {
     writes: Texts<'v>,
     appends: Texts<'v>,
-    /// What nothing can be in: the value of a write of nil, and whether there are several.
+    /// The ID of a write of nil, and whether there are several.
     nil: Option<(u32, bool)>,
-    /// A path with one append more: by the value before it and the position of the append.
+    /// Maps a path and the position of an append to the extended path.
     longer: FxHashMap<(u32, u32), u32>,
-    /// By value.
+    /// See [`Growing::before`].
     before: Vec<u32>,
     observed: FxHashMap<&'v Value, u32>,
-    /// The longest vector so far that was observed, if its path is the only one, with the end of that.
+    /// The longest observed vector with a unique path, and that path.
     longest: Option<(&'v [Value], u32)>,
 }
 
@@ -265,7 +266,7 @@ impl<'v> Paths<'v> {
             observed: FxHashMap::default(),
             longest: None,
         };
-        // Number INITIAL, and then NOWHERE.
+        // These get the IDs INITIAL and NOWHERE.
         paths.note_write(initial);
         paths.before.push(NONE);
         paths
@@ -285,13 +286,13 @@ impl<'v> Paths<'v> {
         number
     }
 
-    /// A plain write, or what a compare-and-set writes.
+    /// Registers a write, or the new value of a compare-and-set.
     fn write(&mut self, value: &'v Value) -> Option<u32> {
         let number = self.note_write(value);
         (self.writes.lengths.len() <= LENGTHS_LIMIT).then_some(number)
     }
 
-    /// An append: the value that it writes if nobody observes it.
+    /// Registers an append, and returns the fresh value that it writes if it is unobserved.
     fn append(&mut self, kind: Kind, value: &'v Value, position: u32) -> Option<u32> {
         let text = match (kind, value) {
             (Kind::Texts, Value::String(text)) => Text::Characters(text.as_bytes()),
@@ -302,7 +303,7 @@ impl<'v> Paths<'v> {
         is_decided.then(|| self.new_value(NONE))
     }
 
-    /// The number of a value that was observed; `None` if it can have come about in several ways.
+    /// Returns the ID of an observed value, or `None` if it has several derivations.
     fn observed(&mut self, value: &'v Value) -> Option<u32> {
         if let Some(&number) = self.observed.get(value) {
             return Some(number);
@@ -318,8 +319,8 @@ impl<'v> Paths<'v> {
         Some(number)
     }
 
-    /// [`Paths::path_to`] for vectors, which mostly continue one another. An append makes a vector longer by one; so where none that is
-    /// written is longer than what is known, all paths to something longer go through its end.
+    /// [`Paths::path_to`] for vectors, which usually extend one another. Each append adds one element, so if no write
+    /// is longer than `longest`, every path to an extension of it passes through its path.
     fn path_to_elements(&mut self, elements: &'v [Value]) -> Option<u32> {
         let written = self.writes.lengths.last().copied().unwrap_or(0);
         let known = self.longest.filter(|_| elements.len() >= written);
@@ -340,8 +341,8 @@ impl<'v> Paths<'v> {
         Some(path)
     }
 
-    /// The end of the only path that makes `text`; `None` if there are several. `known`: that all paths go through this one, which makes so
-    /// much of the text.
+    /// Returns the only path that produces `text`, or `None` if there are several. `known` is a prefix length and a
+    /// path that all derivations pass through.
     fn path_to(&mut self, text: Text<'v>, known: Option<(usize, u32)>) -> Option<u32> {
         let length = text.length();
         let mut reached = Reached::default();

@@ -1,15 +1,15 @@
-//! Logs whose records are sent once each, if anybody polled them: O(n log n), and linear in the number of records polled; by [`Counting`].
+//! Logs in which every polled record was sent once. O(n log n) plus the number of records polled, using [`Counting`].
 //!
-//! A log only grows, so the record at an offset is the same for ever. Who polled a record, or was told the offset of what it sent, knows
-//! which of all `send`s that was. The others are interchangeable, but for when they happen. A poll that got records up to offset o says
-//! no more, besides which records these are, than that there were at least o + 1; if it got all, that there were so many. One that got nothing from
-//! o on says that there were at most o.
+//! A log only grows, so the record at an offset never changes. A poll, or a send that returns its offset, fixes the
+//! number of that send. The other sends differ only in their timing. Beyond that, a poll that returned records up to
+//! offset o says that there were at least o + 1, or exactly that many if it reached the end. An empty poll from offset
+//! o says that there were at most o.
 //!
-//! Contradictions have no order: two offsets for one record, two records at one offset, a record that nobody sent, and one that is left out.
+//! Two offsets for one record, two records at one offset, a record that was never sent, and a skipped offset are
+//! violations.
 //!
-//! In a prefix of the history less was polled, and fewer offsets are known. What is in flight there is known by what it returned later: if
-//! that was an offset which nobody polled, it is not clear whether it has happened, as long as others could be there in its stead. That is left
-//! to the general search.
+//! In a prefix, a send in flight may have a known offset that no poll has reached. If other sends could fill that
+//! offset instead, the general search decides.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -19,36 +19,36 @@ use super::ranks::Ranked;
 use super::{Answer, ByRank, ByRole, Wanted};
 use crate::class::Role;
 
-/// Stands for every offset that is as high or higher.
+/// Offsets are clamped to this value.
 const UNREACHED: u64 = u32::MAX as u64 - 1;
 
-/// A poll that some log could answer.
+/// A well-formed poll.
 struct Poll {
     position: u32,
     from: u32,
-    /// Positions of the `send`s of what it got.
+    /// Positions of the sends of the returned records.
     sends: Vec<u32>,
-    /// Whether there was no more.
-    are_all: bool,
+    /// Whether it reached the end of the log.
+    reached_end: bool,
 }
 
 pub(super) struct Log {
-    /// Positions, with the offset if that was returned.
+    /// Each send's position, and its offset if it returned one.
     sends: Vec<(u32, Option<u32>)>,
     polls: Vec<Poll>,
-    /// Polls that no log answers so.
+    /// Operations with a result that no log can return.
     impossible: Vec<u32>,
 }
 
-/// What is known of who sent what to which offset.
+/// The known assignment of sends to offsets.
 struct Offsets {
-    /// By position.
+    /// Indexed by position.
     of_send: Vec<Option<u32>>,
     senders: FxHashMap<u32, u32>,
 }
 
 impl Offsets {
-    /// Whether it agrees with what is known.
+    /// Records an assignment. Returns `false` if it contradicts an earlier one.
     fn learn(&mut self, send: u32, offset: u32) -> bool {
         let known = self.of_send[send as usize].get_or_insert(offset);
         *known == offset && *self.senders.entry(offset).or_insert(send) == send
@@ -56,7 +56,7 @@ impl Offsets {
 }
 
 impl Log {
-    /// Prepares a history of a log; `None` if a record was polled that was sent several times.
+    /// Returns `None` if a polled record was sent more than once.
     pub fn new(operations: &[ByRole<'_>]) -> Option<Log> {
         let most = operations.len() as u64;
         let mut senders: FxHashMap<&Value, (u32, bool)> = FxHashMap::default();
@@ -74,9 +74,9 @@ impl Log {
             }
         }
         for (position, operation) in (0_u32..).zip(operations) {
-            let (from, records, are_all) = match operation.call? {
+            let (from, records, reached_end) = match operation.call? {
                 Role::Send(..) => continue,
-                Role::Poll(from, records, are_all) => (from, records, are_all),
+                Role::Poll(from, records, reached_end) => (from, records, reached_end),
                 _ => return None,
             };
             let mut sends = Vec::with_capacity(records.len());
@@ -90,27 +90,27 @@ impl Log {
             if sends.len() < records.len() {
                 log.impossible.push(position);
             } else {
-                log.polls.push(Poll { position, from: from.min(most) as u32, sends, are_all });
+                log.polls.push(Poll { position, from: from.min(most) as u32, sends, reached_end });
             }
         }
         Some(log)
     }
 
-    /// The same as a question of how many records there were; nothing if what is known is a contradiction.
+    /// Collects the known offsets and turns the polls into readers. Returns `None` on a contradiction.
     fn counting(&self, ranked: &Ranked, offsets: &mut Offsets) -> Option<Counting> {
         let mut counting = Counting::default();
         for poll in self.polls.iter().filter(|poll| ranked.completed(poll.position).is_some()) {
-            let is_there = |send| ranked.span(send).is_some();
+            let is_present = |send| ranked.span(send).is_some();
             if !(poll.from..)
                 .zip(&poll.sends)
-                .all(|(offset, &send)| is_there(send) && offsets.learn(send, offset))
+                .all(|(offset, &send)| is_present(send) && offsets.learn(send, offset))
             {
                 return None;
             }
             let until = poll.from + poll.sends.len() as u32;
             let (at_least, at_most) = match poll.sends[..] {
                 [] => (0, until),
-                _ => (until, if poll.are_all { until } else { u32::MAX }),
+                _ => (until, if poll.reached_end { until } else { u32::MAX }),
             };
             counting.readers.push(Reader { position: poll.position, at_least, at_most });
         }
@@ -140,7 +140,7 @@ impl ByRank for Log {
                 (Some(offset), Some(returned)) if offset != returned => return Some(Answer::NonLinearizable),
                 (Some(offset), _) => counting.numbered.push((send, offset + 1)),
                 (None, None) => counting.adds.push(send),
-                // Of another record it is known that it is there.
+                // Another record is known to be at this offset.
                 (None, Some(offset)) if offsets.senders.contains_key(&offset) => {}
                 (None, Some(offset)) => {
                     is_unclear = true;

@@ -1,12 +1,12 @@
-//! Polynomial algorithms for objects of a known class, where a history is of the kind that they need.
+//! Polynomial-time linearizability checks for well-known data types.
 //!
-//! Linearizability is NP-complete in general (Gibbons and Korach 1997), but not where every value is written or inserted once
-//! and observations name what they saw. A model says which class its object is of and what each call does to it
-//! ([`Model::class`], [`Model::role`]); [`check_operations`] hands a partition to the algorithm of that class. Whether the
-//! history is of the right kind is the algorithm's question: `None` is "not mine", and the general search decides.
+//! Linearizability is NP-complete in general (Gibbons and Korach 1997), but not if every value is written or inserted
+//! once. A model declares its data type and the meaning of its calls ([`Model::class`], [`Model::role`]), and
+//! [`check_operations`] dispatches to that type's algorithm. An algorithm returns `None` if the history does not meet
+//! its preconditions; the general search then decides.
 //!
-//! One file per class or two, and a line in [`Partition::of`] or [`by_rank`]. [`explain`] finds the shortest prefix for all
-//! classes alike, by asking the algorithm again for prefixes.
+//! To add an algorithm, write a module and register it in [`Partition::of`] or [`by_rank`]. [`explain`] finds the
+//! shortest non-linearizable prefix for every algorithm, by bisection.
 
 mod containers;
 mod counter;
@@ -36,33 +36,33 @@ pub(crate) use growing::Kind;
 use ranks::Ranked;
 use register::Register;
 
-/// What an algorithm says of a partition.
+/// An algorithm's answer for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// Linearizable: positions of operations in an order that is legal and respects real time. All that completed stand in
-    /// it, and of those that did not the ones that took effect.
+    /// A linearization, as positions. It contains every completed operation, and the crashed ones that took effect.
     Linearizable(Vec<u32>),
     NonLinearizable,
 }
 
-/// The answer on a partition, with its evidence.
+/// An answer with its evidence.
 #[derive(Debug)]
 pub(crate) struct Checked {
     pub algorithm: &'static str,
-    /// The order, as positions; or where there is none.
+    /// A linearization as positions, or the point of failure.
     pub outcome: Result<Vec<u32>, Failure>,
-    /// The most bytes held at a time, about.
+    /// Approximate peak memory.
     pub peak_bytes: usize,
 }
 
-/// An operation by its role; `None` if its class does not know what it does. One precedes another if it completed *strictly* before the
-/// other was invoked: intervals are closed, so operations that touch in one instant are concurrent.
+/// An interval with the role of its call, or `None` if the call has no role. Intervals are closed: one operation
+/// precedes another only if it completed *strictly* before the other was invoked.
 ///
-/// One that did not complete takes effect at some time after its invocation, *with the result that its role says*, or never. (A removal or a
-/// read can be such a one: in a prefix of a history an operation in flight is known by what it returned later.)
+/// An incomplete operation takes effect at some time after its invocation, *with the result in its role*, or never.
+/// This includes reads and removals: in a prefix of a history, an operation in flight has the result that it returned
+/// later.
 pub(crate) type ByRole<'c> = Interval<Option<Role<'c>>>;
 
-/// Decides `intervals` and says where a violation is, if there is an algorithm for the class and it can.
+/// Decides `intervals` and locates any violation. Returns `None` if no algorithm applies.
 pub(crate) fn check_operations(
     class: &Class,
     intervals: &[ByRole<'_>],
@@ -78,7 +78,7 @@ pub(crate) fn check_operations(
     Ok(outcome.map(|outcome| Checked { algorithm, outcome, peak_bytes: account.peak_bytes() }))
 }
 
-/// Decides `intervals`, if there is an algorithm for the model's class and it can.
+/// Decides `intervals` without locating a violation. Returns `None` if no algorithm applies.
 pub(crate) fn decide(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
@@ -92,21 +92,20 @@ pub(crate) fn decide(
     Ok(Partition::of(&class, &intervals).and_then(|partition| partition.decide()))
 }
 
-/// A partition, prepared for the algorithm of its class: what is kept from one prefix to the next.
+/// A partition preprocessed for its algorithm, reusable for all its prefixes.
 struct Partition<'c> {
     ranked: Ranked,
     by_rank: Box<dyn ByRank + 'c>,
 }
 
-/// An algorithm that sees times as ranks, and knows the operations of the whole history.
+/// An algorithm that was prepared for the whole history and works on ranks instead of times.
 trait ByRank {
-    /// Decides what is there of the operations, and completed, as `ranked` says. Unless the order is wanted, it may be left
-    /// empty.
+    /// Decides the operations that are present in `ranked`. With [`Wanted::Existence`], the order may be empty.
     fn decide(&self, ranked: &Ranked, order: Wanted) -> Option<Answer>;
 }
 
 impl<'c> Partition<'c> {
-    /// `None` if the history is not of the kind that the algorithm needs.
+    /// Returns `None` if the history does not meet the algorithm's preconditions.
     fn of(class: &'c Class, intervals: &[ByRole<'c>]) -> Option<Partition<'c>> {
         let roles = intervals.iter().map(|interval| interval.call);
         let times = intervals
@@ -128,7 +127,7 @@ impl<'c> Partition<'c> {
         self.by_rank.decide(&self.ranked, Wanted::Order)
     }
 
-    /// An order, or where there is none.
+    /// Returns a linearization or the point of failure.
     fn explained(&self, intervals: &[ByRole<'_>], meter: &Meter<'_>) -> Option<Result<Vec<u32>, Failure>> {
         match self.decide()? {
             Answer::Linearizable(order) => Some(Ok(order)),
@@ -136,27 +135,27 @@ impl<'c> Partition<'c> {
         }
     }
 
-    /// The answer on the prefix that ends with the completion of the operation at the position `ending`, of which some is
-    /// required.
+    /// Decides the prefix that ends with the completion of `ending`. Operations that are not required count as
+    /// incomplete.
     fn decide_prefix(&self, ending: u32, is_required: impl Fn(u32) -> bool, order: Wanted) -> Option<Answer> {
         let end = self.ranked.completed(ending).expect("a prefix ends with a completion").by;
-        // At one instant invocations come before completions, in ranks as well.
-        let is_there = |position| self.ranked.span(position).is_some_and(|span| span.from < end);
-        self.by_rank.decide(&self.ranked.prefix(is_there, is_required), order)
+        // At a tie, invocations have lower ranks than completions.
+        let is_present = |position| self.ranked.span(position).is_some_and(|span| span.from < end);
+        self.by_rank.decide(&self.ranked.prefix(is_present, is_required), order)
     }
 }
 
-/// Whether the order of a linearization is wanted, or only that there is one.
+/// Whether the caller needs the linearization itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
     Order,
     Existence,
 }
 
-/// About what an algorithm holds for each operation: the operation itself, its place in one or two sorted lists, a hash entry.
+/// Approximate memory per operation: the interval, one or two sorted lists, and a hash entry.
 const BYTES_PER_OPERATION: usize = size_of::<ByRole<'static>>() + 64;
 
-/// The name of the class's algorithm, if it has one.
+/// Returns the name of the class's algorithm, if it has one.
 fn algorithm(class: &Class) -> Option<&'static str> {
     Some(match class {
         Class::Register { .. } => "register",
@@ -171,7 +170,7 @@ fn algorithm(class: &Class) -> Option<&'static str> {
     })
 }
 
-/// The table of algorithms that see times as ranks.
+/// Prepares the algorithm for a class other than registers.
 fn by_rank<'c>(class: &Class, operations: &[ByRole<'c>]) -> Option<Box<dyn ByRank + 'c>> {
     let values = || Values::new(operations);
     Some(match class {

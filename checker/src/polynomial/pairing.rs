@@ -1,13 +1,12 @@
-//! Queues and bags into which equal values are put again and again: a guess which removal took out what which insertion put in.
+//! A heuristic for queues and bags with repeated values: guess which insertion each removal matches.
 //!
-//! The algorithms for containers need values of their own. So equal ones get different names: the insertion and the removal that are
-//! guessed to belong together share one. An order of the renamed history is one of the history itself, since whoever takes out a value of that name
-//! takes out the value. So if there is one, the history is linearizable. *If there is none, nothing is known*: another guess may be right, and the
-//! general search has to decide.
+//! The container algorithms need distinct values, so each guessed pair is renamed to a fresh value. A linearization of
+//! the renamed history is a linearization of the original. *If there is none, nothing follows*: another guess may work,
+//! and the general search decides.
 //!
-//! The first guess: the insertions of a value and its removals in the order in which they were invoked, or completed. As long as there is no order,
-//! the guess is changed near the end of the shortest prefix that has none: two equal operations that overlap exchange their names. What makes this prefix
-//! possible is kept.
+//! The first guesses pair the insertions and removals of each value in order of invocation or completion. While there
+//! is no linearization, two overlapping equal operations near the end of the shortest failing prefix swap names, and
+//! the swap is kept if it repairs that prefix.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -18,10 +17,10 @@ use crate::class::{Class, Role};
 use crate::linearizable::Failure;
 use crate::sort::sort_by_numbers;
 
-/// So many operations are looked at in all guesses together, each time that the algorithm is asked.
+/// Total work limit, in operations passed to the container algorithm.
 const STEPS: usize = 10_000_000;
 
-/// An order of the operations, if a guess leads to one.
+/// Returns a linearization if some guess has one.
 pub(super) fn linearization(
     class: &Class,
     intervals: &[ByRole<'_>],
@@ -63,8 +62,8 @@ struct Guesses<'g, 'c> {
 }
 
 impl<'g> Guesses<'g, '_> {
-    /// The name of each operation, by position: the first removal of a value gets what its first insertion put in, and so on. `None` if an operation
-    /// has no role.
+    /// Returns a name for each operation, pairing the i-th removal of a value with its i-th insertion. Returns `None`
+    /// if an operation has no role.
     fn first(&self, (inserts_by_completion, removes_by_completion): (bool, bool)) -> Option<Vec<u32>> {
         let mut on_values: FxHashMap<&Value, [Vec<u32>; 2]> = FxHashMap::default();
         for (position, interval) in (0..).zip(self.intervals) {
@@ -75,7 +74,7 @@ impl<'g> Guesses<'g, '_> {
             }
         }
         let mut guess: Vec<u32> = (0..self.intervals.len() as u32).collect();
-        #[expect(clippy::iter_over_hash_type, reason = "each value has names of its own, in whatever order")]
+        #[expect(clippy::iter_over_hash_type, reason = "values are paired independently")]
         for [inserts, removes] in on_values.values_mut() {
             sort_by_numbers(inserts, |&position| self.key(position, inserts_by_completion));
             sort_by_numbers(removes, |&position| self.key(position, removes_by_completion));
@@ -92,7 +91,7 @@ impl<'g> Guesses<'g, '_> {
         (interval.completed.is_none().into(), if by_completion { completed } else { interval.invoked_at })
     }
 
-    /// What a prefix ends with, in order.
+    /// Returns the sort key of an operation's completion.
     fn end(&self, position: u32) -> (u64, u64) {
         self.intervals[position as usize]
             .completed
@@ -114,7 +113,7 @@ impl<'g> Guesses<'g, '_> {
         self.intervals.iter().zip(guess).map(renamed).collect()
     }
 
-    /// An order of the history with these names, or where there is none; `None` if that is not known.
+    /// Returns a linearization or the point of failure under this guess, or `None` if it cannot be decided.
     fn check_operations(&mut self, guess: &[u32]) -> Result<Option<Result<Vec<u32>, Failure>>, Exhausted> {
         self.meter.check_time()?;
         let renamed = self.renamed(guess);
@@ -126,15 +125,16 @@ impl<'g> Guesses<'g, '_> {
         Ok(decided)
     }
 
-    /// The guess with two names exchanged, so that the prefix that `blocked` ends has an order; `None` if no exchange does that.
+    /// Returns the guess with two names swapped so that the prefix ending at `blocked` is linearizable, if such a swap
+    /// exists.
     fn better(&mut self, guess: &[u32], blocked: u32) -> Result<Option<Vec<u32>>, Exhausted> {
         let end = self.end(blocked);
         let ends: Vec<(u64, u64)> = (0..guess.len() as u32).map(|position| self.end(position)).collect();
         let is_required = |position: u32| ends[position as usize] <= end;
-        // What belongs to the operations that were under way then, in whatever order they came.
-        let under_way: Vec<u32> =
+        // Candidates: the operations concurrent with `blocked`, their partners, and the operations that overlap those.
+        let concurrent: Vec<u32> =
             (0..guess.len() as u32).filter(|&position| self.overlap(position, blocked)).collect();
-        let names: Vec<u32> = under_way.iter().map(|&position| guess[position as usize]).collect();
+        let names: Vec<u32> = concurrent.iter().map(|&position| guess[position as usize]).collect();
         let near: Vec<u32> = (0..guess.len() as u32)
             .filter(|&position| {
                 let is_partner = names.contains(&guess[position as usize]);

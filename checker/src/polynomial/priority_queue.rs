@@ -1,36 +1,36 @@
-//! Bags and priority queues of distinct values: O(n log n).
+//! Bags and priority queues of distinct values. O(n log n).
 //!
-//! `containers` says which histories are meant, and why it is enough to look at those in which every operation happens and every
-//! value leaves; its terms are used here. A bag is a priority queue whose values are all equal in rank: whatever is smaller than
-//! a value, below, is then nothing at all. (Lee and Mathur, OOPSLA 2025, take away the greatest value again and again; looking at
-//! the values from the smallest on is the same, and gives the order as it goes.)
+//! See `containers` for the precondition and the terms. A bag is a priority queue in which no value is smaller than
+//! another. Lee and Mathur (OOPSLA 2025) repeatedly remove the greatest value; processing values from the smallest is
+//! equivalent, and also constructs the order.
 //!
 //! **Theorem.** There is an order if and only if (a) for each value v some rank of `v.leaves` lies in the core of no smaller value,
 //! and (b) for each `Empty` some rank of its span lies in the core of no value.
 //!
-//! *Necessary*, because a value is certainly there within its core, and at the removal of v no smaller one is there.
+//! *Necessary*, because a value is present throughout its core, and no smaller value is present when v is removed.
 //!
-//! *Sufficient.* Let yᵥ be the *first* rank as in (a), and xᵥ the lesser of yᵥ and the end of `v.enters`. Insert v at xᵥ and remove it
-//! at yᵥ; xᵥ is in its span, because yᵥ is at least the beginning of `v.leaves`, which is tight. Place each `Empty` at a rank as in
-//! (b). At equal ranks let come first the removals of values inserted at lower ranks, the smallest first; then the values
-//! with xᵥ = yᵥ, one after another, each inserted and removed at once; then `Empty`s; then the other insertions.
+//! *Sufficient.* Let yᵥ be the *first* rank as in (a), and xᵥ the minimum of yᵥ and the end of `v.enters`. Insert v at
+//! xᵥ and remove it at yᵥ. Then xᵥ is in its span, because yᵥ is at least the start of `v.leaves`, which is tight.
+//! Place each `Empty` at a rank as in (b). At equal ranks, use this order: removals of values inserted earlier,
+//! smallest first; values with xᵥ = yᵥ, each inserted and removed at once; `Empty`s; the other insertions.
 //!
-//! *Lemma.* A rank t that lies in the core of no value up to v (v and the smaller ones) is not strictly between xᵥ and yᵥ. Else xᵥ is
-//! the end of `v.enters`, as it is less than yᵥ; so t, being behind it and not in v's core, is at least the beginning of `v.leaves`,
-//! and it is less than yᵥ, which was the first such rank in no smaller value's core.
+//! *Lemma.* A rank t outside the cores of v and all smaller values is not strictly between xᵥ and yᵥ. Otherwise xᵥ < yᵥ
+//! is the end of `v.enters`. Since t is later and not in v's core, t is at least the start of `v.leaves`, which
+//! contradicts the minimality of yᵥ.
 //!
-//! So at yᵤ no smaller value v is strictly within its stay, nor is any at the rank of an `Empty`. What is left are equal ranks. If v
-//! was inserted before yᵤ and yᵥ = yᵤ, then either u was, too, and v is removed first; or xᵤ = yᵤ, and all such removals come first.
-//! If v is inserted at yᵤ, then it is either gone at once or inserted after the removals at that rank. Likewise for `Empty`s. ∎
+//! So no smaller value v is strictly within its stay at yᵤ, and no value is at the rank of an `Empty`. Equal ranks
+//! remain. If v was inserted before yᵤ = yᵥ, then either u was too and v is removed first, or xᵤ = yᵤ and v's removal
+//! comes first by kind. If v is inserted at yᵤ, it is either removed at once or inserted after all removals at that
+//! rank. The same holds for `Empty`s. ∎
 //!
-//! For a bag (a) is always true, and yᵥ is the beginning of `v.leaves`.
+//! For a bag, (a) always holds, and yᵥ is the start of `v.leaves`.
 //!
-//! Where removals crashed without a result, a bag is decided with them (`unknown`). For a priority queue an order without them is
-//! one; if there is none, that is left to the general search.
+//! Crashed removals without a result are handled exactly for bags (`unknown`). For a priority queue, an order that
+//! ignores them is a linearization; if there is none, the general search decides.
 
-use super::containers::{Container, Gaps, Step, read_off};
+use super::containers::{Container, Gaps, Step, to_order};
 
-/// The operations of a priority queue, whose elements are in order of value, in an order, if there is one.
+/// Returns a linearization of a priority queue, if there is one. The elements must be sorted by value.
 pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     let mut gaps = Gaps::new(container.end);
     let removals = container.elements.iter().map(|element| {
@@ -43,15 +43,15 @@ pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     placed(container, &removals.collect::<Option<Vec<u32>>>()?)
 }
 
-/// The operations of a bag in an order, if there is one.
+/// Returns a linearization of a bag, if there is one.
 pub(super) fn order_of_bag(container: &Container) -> Option<Vec<u32>> {
     let removals: Vec<u32> = container.elements.iter().map(|element| element.leaves.from).collect();
     Some(postponed(container, placed(container, &removals)?))
 }
 
-/// The same order with removals that crashed without a result directly before the next `Empty`, or left out if there is none.
-/// That is as legal: a value that leaves later keeps no other operation on a bag from anything but being empty. And since they
-/// take all that is left there, it is legal for models too that do not let them take what they like.
+/// Moves each crashed removal without a result to just before the next `Empty`, or drops it if there is none. In a bag,
+/// a late removal affects only `Empty`s. The moved removals take everything that is left, so the order is also legal in
+/// a model that chooses the element for them.
 fn postponed(container: &Container, order: Vec<u32>) -> Vec<u32> {
     if container.crashed_removals.is_empty() {
         return order;
@@ -80,7 +80,7 @@ fn postponed(container: &Container, order: Vec<u32>) -> Vec<u32> {
     postponed
 }
 
-/// The operations, placed as in the theorem, up to the end of time; nothing if an `Empty` has no place.
+/// Places the operations as in the theorem, up to the end of time. Returns `None` if an `Empty` cannot be placed.
 fn placed(container: &Container, removals: &[u32]) -> Option<Vec<u32>> {
     let mut steps = Vec::with_capacity(2 * removals.len() + container.empties.len());
     for (element, &removed_at) in container.elements.iter().zip(removals) {
@@ -96,5 +96,5 @@ fn placed(container: &Container, removals: &[u32]) -> Option<Vec<u32>> {
     for empty in &container.empties {
         steps.push((gaps.first_in(empty.span)?, Step::Empty(empty.operation)));
     }
-    Some(read_off(container, &steps))
+    Some(to_order(container, &steps))
 }

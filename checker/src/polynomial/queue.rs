@@ -1,48 +1,47 @@
-//! FIFO queues of distinct values: O(n log n).
+//! FIFO queues of distinct values. O(n log n).
 //!
-//! `containers` says which histories are meant, and why it is enough to look at those in which every operation happens and every
-//! value leaves; its terms are used here. That without empty dequeues the violations are pairs of values is known from Gibbons,
-//! Bruno and Phillips, "Black-box correctness tests for basic parallel data structures" (SPAA 2002), and Henzinger, Sezgin and
-//! Vafeiadis, "Aspect-oriented linearizability proofs" (CONCUR 2013); the order is built by taking away, again and again, a value
-//! that can come first, which is the scheme of Lee and Mathur (OOPSLA 2025). The argument, in full:
+//! See `containers` for the precondition and the terms. Without empty dequeues, every violation is a pair of values
+//! (Gibbons, Bruno and Phillips, "Black-box correctness tests for basic parallel data structures", SPAA 2002;
+//! Henzinger, Sezgin and Vafeiadis, "Aspect-oriented linearizability proofs", CONCUR 2013). The order is built by
+//! repeatedly taking a value that can come first, as in Lee and Mathur (OOPSLA 2025).
 //!
 //! **Items.** Each value is an item with the spans `enters` and `leaves`. Each `Empty` is one too: both its spans are [t, t], where
 //! t is the first rank of the operation's span that lies in no core. If there is none, there is no order (`containers`).
 //!
-//! **Relation.** Let a ▷ b if a.enters precedes b.enters or a.leaves precedes b.leaves. In a legal order values are inserted in
-//! the order in which they are removed, so an order of the *values* by that extends ▷.
+//! **Relation.** Let a ▷ b if a.enters precedes b.enters or a.leaves precedes b.leaves. A legal order inserts and
+//! removes values in the same sequence, and that sequence extends ▷.
 //!
-//! **Lemma 1.** If ▷ has a cycle, it has one of two values. Each half of ▷ is an interval order, hence transitive, and of
-//! a → b and c → d (in the same half) one has a → d or c → b. Take a shortest cycle; its steps alternate between the halves. If it
-//! had four items a → b ⇒ c → d ⇒ …, then a → d, which makes the cycle shorter, or c → b, which together with b ⇒ c is a
-//! cycle of two. And a cycle of two has no `Empty` o in it: v.enters precedes t and t precedes v.leaves would put t in v's core;
-//! t precedes v.enters and v.leaves precedes t would let v leave before it enters; two `Empty`s have one order in both halves.
+//! **Lemma 1.** If ▷ has a cycle, it has a cycle of two values. Each half of ▷ is an interval order: it is transitive,
+//! and a → b and c → d imply a → d or c → b. The steps of a shortest cycle alternate between the halves. If it had four
+//! items a → b ⇒ c → d ⇒ …, then either a → d shortens it, or c → b forms a two-cycle with b ⇒ c. A two-cycle contains
+//! no `Empty` at t: if v.enters precedes t and t precedes v.leaves, t is in v's core; in the opposite case v leaves
+//! before it enters; and two `Empty`s have the same order in both halves.
 //!
-//! So, if ▷ on the items has a cycle, ▷ on the values has one, and there is no order.
+//! So if ▷ has a cycle on the items, it has one on the values, and there is no order.
 //!
-//! **Lemma 2.** If ▷ has no cycle, there is an order. Take any enumeration 1, 2, … of the items that extends ▷. Place the insertion
-//! of i at pᵢ, the greatest beginning of `enters` among 1…i, and its removal at qᵢ, the greatest beginning of `leaves` among
-//! them; for an `Empty` both are its only operation. pᵢ is in the span: if it is the beginning of another's, j before i, and were
-//! after the end of i's, then i ▷ j. So is qᵢ. pᵢ ≤ qᵢ, because a tight removal begins no earlier than the insertion. So read
-//! off by rank, at equal ranks removals first unless their own insertion is still to come, values are inserted and removed in the
-//! order of the enumeration, which is legal for a queue. An `Empty` i at t = qᵢ comes after all removals of the values before it,
-//! whose ranks are at most qᵢ, and before all insertions of those behind it: their ranks are at least pᵢ = t, and removals go
-//! first. So the queue is empty there. ∎
+//! **Lemma 2.** If ▷ is acyclic, there is an order. Number the items 1, 2, … in an order that extends ▷. Place the
+//! insertion of i at pᵢ, the latest start of `enters` among 1…i, and its removal at qᵢ, the latest start of `leaves`
+//! among them; for an `Empty`, both denote its one operation. Then pᵢ is in its span: if the start of an earlier j came
+//! after the end of i, then i ▷ j. The same holds for qᵢ. Also pᵢ ≤ qᵢ, because a tight removal starts no earlier than
+//! its insertion. Sort by rank, with removals first at ties unless their own insertion is still to come. Values are
+//! then inserted and removed in numbering order, which is legal for a queue. An `Empty` i at t = qᵢ follows the
+//! removals of all earlier values, whose ranks are at most qᵢ, and precedes the insertions of all later ones, whose
+//! ranks are at least pᵢ = t. So the queue is empty there. ∎
 //!
-//! **Enumeration.** An item can come next if no remaining one is ▷-before it: its `enters` begins no later than the first end of an
-//! `enters` that remains, and likewise its `leaves`. Both bounds only grow, so each of four sorted lists is walked once. If
-//! none can come next although some remain, ▷ has a cycle.
+//! **Numbering.** An item can come next if no remaining item is ▷-before it: its `enters` starts no later than the
+//! first end of a remaining `enters`, and likewise for `leaves`. Both bounds only grow, so each of four sorted lists is
+//! traversed once. If items remain and none can come next, ▷ has a cycle.
 
 use super::containers::Container;
 use super::ranks::{Span, sorted_by_rank};
 
-/// The operations of a queue in an order, if there is one.
+/// Returns a linearization, if there is one.
 pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     let items = items(container)?;
-    Some(read_off(&items, &enumeration(&items, container.end)?, container.end))
+    Some(to_order(&items, &enumeration(&items, container.end)?, container.end))
 }
 
-/// For each value the first end of a `leaves` of those that certainly enter after it.
+/// Returns, for each value, the earliest end of `leaves` among the values that certainly enter after it.
 pub(super) fn deadlines(container: &Container) -> Option<Vec<u32>> {
     let mut first_end = vec![container.end; container.end as usize + 2];
     for element in &container.elements {
@@ -58,15 +57,15 @@ pub(super) fn deadlines(container: &Container) -> Option<Vec<u32>> {
 /// A value, or an `Empty`.
 #[derive(Clone, Copy, Debug)]
 struct Item {
-    /// Who inserts it; an `Empty` has nobody.
+    /// Position of the insertion; `None` for an `Empty`.
     insert: Option<u32>,
-    /// Who removes it, if somebody does; or the `Empty` itself.
+    /// Position of the removal, if any, or of the `Empty`.
     remove: Option<u32>,
     enters: Span,
     leaves: Span,
 }
 
-/// The items, unless an `Empty` has no place.
+/// Returns the items, or `None` if an `Empty` cannot be placed.
 fn items(container: &Container) -> Option<Vec<Item>> {
     let values = container.elements.iter().map(|element| Item {
         insert: Some(element.insert),
@@ -84,14 +83,14 @@ fn items(container: &Container) -> Option<Vec<Item>> {
     Some(items)
 }
 
-/// One half of the relation, walked in order of time.
+/// One half of the relation, traversed in time order.
 struct Half {
     /// Spans by item.
     spans: Vec<Span>,
-    /// Items by the beginning of their spans, and how many of them may come next as far as this half says.
+    /// Items sorted by start; the first `open` have been returned by `next_open`.
     by_beginning: Vec<u32>,
     open: usize,
-    /// Items by the end of their spans, and how many of the first ones are gone.
+    /// Items sorted by end; the first `gone` are already numbered.
     by_end: Vec<u32>,
     gone: usize,
 }
@@ -103,7 +102,7 @@ impl Half {
         Half { spans, by_beginning, open: 0, by_end, gone: 0 }
     }
 
-    /// The next item that none of those that remain precedes, each once.
+    /// Returns the next item that no remaining item precedes. Each is returned once.
     fn next_open(&mut self, is_gone: &[bool]) -> Option<u32> {
         while self.by_end.get(self.gone).is_some_and(|&item| is_gone[item as usize]) {
             self.gone += 1;
@@ -117,7 +116,7 @@ impl Half {
     }
 }
 
-/// The items in an order that extends the relation, if it has no cycle.
+/// Returns the items in an order that extends the relation, or `None` if it has a cycle.
 fn enumeration(items: &[Item], end: u32) -> Option<Vec<u32>> {
     let mut halves = [
         Half::new(items.iter().map(|item| item.enters).collect(), end),
@@ -142,15 +141,15 @@ fn enumeration(items: &[Item], end: u32) -> Option<Vec<u32>> {
     Some(order)
 }
 
-/// The operations, placed as in lemma 2, up to the end of time.
-fn read_off(items: &[Item], order: &[u32], end: u32) -> Vec<u32> {
+/// Places the operations as in lemma 2, up to the end of time.
+fn to_order(items: &[Item], order: &[u32], end: u32) -> Vec<u32> {
     let mut operations = Vec::with_capacity(2 * order.len());
     let (mut inserted, mut inserted_at) = (0, 0);
     let mut removed_at = 0;
     for (number, &item) in order.iter().enumerate() {
         let item = &items[item as usize];
         removed_at = removed_at.max(item.leaves.from);
-        // Insertions that come first: all up to this item's own, and those of lower rank than its removal.
+        // Emit all insertions up to this item's own, and those with a lower rank than its removal.
         while let Some(&other) = order.get(inserted) {
             let other = &items[other as usize];
             inserted_at = inserted_at.max(other.enters.from);

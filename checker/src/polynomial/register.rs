@@ -1,40 +1,41 @@
-//! Registers in which every value is written at most once: Gibbons and Korach, "Testing shared memories", SIAM J. Comput.
-//! 26(4), 1997, section 4 ("read-map" with unique writes), extended by compare-and-set, crashed operations and observations of
-//! inequality.
+//! Registers with unique writes: Gibbons and Korach, "Testing shared memories", SIAM J. Comput. 26(4), 1997, section 4,
+//! extended to compare-and-set, crashed operations and failed comparisons.
 //!
 //! # Blocks
 //!
-//! Since a value is written once, the register holds it for one stretch of time. A *cluster* is a write with the reads of its
-//! value; the initial value is a write before everything. A successful compare-and-set of a to b is a read of a and a write of b
-//! in one, so that the cluster of b follows that of a at once, with nothing between them. Clusters that are so linked are a
-//! *block*: a chain v₁ → v₂ → … → vₖ whose first value is written plainly or is the initial one. Two successful compare-and-sets
-//! that expect the same value, a chain that returns to itself, and an observed value that nobody writes cannot be linearized.
+//! Each value is written once, so the register holds it for one contiguous period. A *cluster* is a write with the
+//! reads of its value; the initial value counts as a write before everything. A successful compare-and-set from a to b
+//! reads a and writes b atomically, so b's cluster directly follows a's. Clusters linked in this way form a *block*: a
+//! chain v₁ → v₂ → … → vₖ that starts with a plain write or the initial value. Two successful compare-and-sets from the
+//! same value, a cyclic chain, and an observed value that was never written are violations.
 //!
-//! Operations that did not complete: a read saw nothing. A write or compare-and-set whose new value is observed (by
-//! something that completed, or in turn by one that is observed) took effect, and completes at infinity. One whose value is not observed may be left out: the value
-//! before it is then held in its stead, and nobody reads either. (Only an observation of *inequality* can tell; see [`unequal`].)
+//! An incomplete read is ignored. An incomplete write or compare-and-set took effect, and completes at infinity, if its
+//! value is observed by a completed operation or by another one that took effect. Otherwise it can be dropped: the
+//! previous value is held longer, and neither is read meanwhile. Only a failed comparison can tell the difference; see
+//! [`unequal`].
 //!
-//! # One block alone
+//! # One block
 //!
-//! Let tᵢ be the moment at which vᵢ is written. It lies in the interval of the operation that writes it; it is not after any read of vᵢ completes,
-//! and not before any read of vᵢ₋₁ is invoked. So lᵢ ≤ tᵢ ≤ hᵢ, with lᵢ the latest invocation among the writer of vᵢ and the
-//! reads of vᵢ₋₁, and hᵢ the earliest completion among the writer and the reads of vᵢ; and t₁ ≤ t₂ ≤ … ≤ tₖ. Conversely, such moments put
-//! every read of vᵢ somewhere between tᵢ and tᵢ₊₁. They exist if and only if max(l₁…lᵢ) ≤ hᵢ for every i: take the earliest ones.
+//! Let tᵢ be the time at which vᵢ is written. Then lᵢ ≤ tᵢ ≤ hᵢ, where lᵢ is the latest invocation among the writer of
+//! vᵢ and the reads of vᵢ₋₁, and hᵢ is the earliest completion among the writer and the reads of vᵢ. Also t₁ ≤ t₂ ≤ … ≤
+//! tₖ. Conversely, given such times, every read of vᵢ fits between tᵢ and tᵢ₊₁. They exist if and only if max(l₁…lᵢ) ≤
+//! hᵢ for every i: take the earliest ones.
 //!
 //! # All blocks
 //!
-//! Let f be the earliest completion in a block and s the latest invocation. The block begins (t₁) by f, and lasts until s at least;
-//! and for every beginning b in [l₁, f] and every end e ≥ max(b, s) the moments tᵢ = max(b, l₁…lᵢ) fit, by the above. So blocks that
-//! do not overlap linearize the history if and only if: a block with f < s covers [f, s] (a *forward* zone), and one with s ≤ f
-//! has some moment of [s, f] (a *backward* zone; any will do, and nothing is gained by taking more). Intervals are closed and
-//! blocks may touch in one instant, in either order. So the forward zones must not overlap but in their ends, and no backward zone may lie strictly inside
-//! a forward one: if it does not, it has a moment in the inside of no forward zone, as a connected set is not covered by two
-//! disjoint open ones. That is all.
+//! Let f be the earliest completion in a block and s the latest invocation. The block begins by f and lasts at least
+//! until s. For every start b in [l₁, f] and every end e ≥ max(b, s), the times tᵢ = max(b, l₁…lᵢ) fit. So the history
+//! is linearizable if and only if the blocks can be placed without overlap such that a block with f < s covers [f, s]
+//! (a *forward* zone), and a block with s ≤ f occupies some instant of [s, f] (a *backward* zone).
 //!
-//! The blocks in order of where their zones begin (backward before forward at the same instant) are then a linearization: what begins
-//! inside of a forward zone is a backward zone that reaches to its end, and comes behind it.
+//! Intervals are closed, so blocks may touch in either order. The conditions are therefore that forward zones overlap
+//! only at their ends, and that no backward zone lies strictly inside a forward one. Any other backward zone has an
+//! instant in the interior of no forward zone, because disjoint open intervals cannot jointly cover a connected set.
 //!
-//! O(n) and the sorting of the blocks, O(m log m) for m values, once moments are ranks.
+//! Sorting the blocks by the start of their zones, backward before forward at ties, then gives a linearization: a zone
+//! that starts inside a forward zone is a backward one that reaches its end, and is placed after it.
+//!
+//! O(n + m log m) for m values, given the ranks.
 
 use labrys_history::Value;
 
@@ -43,16 +44,16 @@ use super::values::Values;
 use super::{Answer, ByRank, Wanted, unequal};
 use crate::class::Role;
 
-/// No operation, no value.
+/// No operation, or no value.
 pub(super) const NONE: u32 = u32::MAX;
-/// The number of the initial value.
+/// ID of the initial value.
 pub(super) const INITIAL: u32 = 0;
-/// When the initial value is written: before all moments of the history, which are counted from 1.
+/// The time of the initial write. Events have times from 1 on.
 const BEFORE_ALL: u32 = 0;
-/// When an operation completes that does not.
+/// The completion time of an incomplete operation.
 pub(super) const NEVER: u32 = u32::MAX;
 
-/// A call, with its values as numbers.
+/// A call over value IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Call {
     Read(u32),
@@ -61,16 +62,16 @@ pub(super) enum Call {
     CompareUnequal(u32),
 }
 
-/// A history of a register in which every value that is observed is written at most once.
+/// A register history in which every observed value is written at most once.
 #[derive(Debug)]
 pub(super) struct Register {
     pub calls: Vec<Call>,
-    /// Numbers of values: all are below.
+    /// Number of value IDs.
     pub values: u32,
 }
 
 impl Register {
-    /// Prepares a history of calls with these roles; `None` if it is not of that kind.
+    /// Returns `None` if the history does not meet the precondition.
     pub fn new<'v>(
         initial: &'v Value,
         roles: impl ExactSizeIterator<Item = Option<Role<'v>>>,
@@ -101,20 +102,20 @@ impl ByRank for Register {
     }
 }
 
-/// A value with the operation that writes it and the completed reads of it.
+/// A value with its writer and its completed reads.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cluster {
-    /// The position of the operation that writes it; [`NONE`] for the initial value, and if nobody does.
+    /// Position of the writer; [`NONE`] for the initial value or an unwritten one.
     pub writer: u32,
     pub writer_span: Span,
-    /// The number of the value that the writer expected; [`NONE`] for a plain write.
+    /// The value that the writer expected; [`NONE`] for a plain write.
     pub expected: u32,
-    /// The number of the value that a compare-and-set replaces it by; [`NONE`] if none does.
+    /// The value that a compare-and-set replaces it with, or [`NONE`].
     pub next: u32,
-    /// Whether the register held it in every order.
+    /// Whether the register holds it in every linearization.
     pub takes_effect: bool,
     reads: u32,
-    /// Of the reads.
+    /// This field and the next range over the reads.
     pub earliest_completion: u32,
     pub latest_invocation: u32,
 }
@@ -136,12 +137,12 @@ impl Cluster {
 pub(super) struct Clusters<'r> {
     pub register: &'r Register,
     ranked: &'r Ranked,
-    /// By number of the value.
+    /// Indexed by value ID.
     pub clusters: Vec<Cluster>,
 }
 
 impl<'r> Clusters<'r> {
-    /// The clusters of the part of the history that is there; `None` if they contradict one another.
+    /// Builds the clusters of the operations present in `ranked`. Returns `None` on a contradiction.
     fn of(register: &'r Register, ranked: &'r Ranked) -> Option<Clusters<'r>> {
         let clusters = vec![Cluster::UNWRITTEN; register.values as usize];
         let mut clusters = Clusters { register, ranked, clusters };
@@ -151,7 +152,7 @@ impl<'r> Clusters<'r> {
         Some(clusters)
     }
 
-    /// The span of the operation at a position, with ranks from 1 on. It ends [`NEVER`] if the operation may be left out.
+    /// Returns an operation's span with ranks counted from 1. It ends at [`NEVER`] if the operation is incomplete.
     pub fn span(&self, position: u32) -> Span {
         let end = self.ranked.end;
         self.ranked.span(position).map_or(Span::ABSENT, |Span { from, by }| Span {
@@ -185,7 +186,7 @@ impl<'r> Clusters<'r> {
         (cluster.writer, cluster.writer_span, cluster.expected) = (writer, writer_span, expected);
     }
 
-    /// Finds out what took effect, and links the clusters; `None` if that is impossible.
+    /// Marks the values that took effect and links their clusters. Returns `None` on a contradiction.
     fn link(&mut self) -> Option<()> {
         for value in 0..self.register.values {
             let cluster = &self.clusters[value as usize];
@@ -196,7 +197,7 @@ impl<'r> Clusters<'r> {
         Some(())
     }
 
-    /// The register held `value`: somebody wrote it, and what that one expected was held before.
+    /// Marks `value` and, transitively, the values that its writers expected.
     fn take_effect(&mut self, mut value: u32) -> Option<()> {
         loop {
             let cluster = &mut self.clusters[value as usize];
@@ -217,7 +218,7 @@ impl<'r> Clusters<'r> {
         }
     }
 
-    /// The zones of all blocks, in whatever order; `None` if a block is impossible by itself.
+    /// Returns the zones of all blocks, unsorted, or `None` if a block is infeasible by itself.
     fn zones(&self) -> Option<Vec<Zone>> {
         let mut zones = Vec::new();
         let (mut in_blocks, mut in_all) = (0, 0);
@@ -229,11 +230,11 @@ impl<'r> Clusters<'r> {
                 }
             }
         }
-        // What no first value leads to, is linked in a circle.
+        // A cluster outside all blocks is on a cycle.
         (in_blocks == in_all).then_some(zones)
     }
 
-    /// The zone of the block that begins with `first`, counting its clusters.
+    /// Returns the zone of the block that starts with `first`, and adds its length to `clusters`.
     fn zone(&self, first: u32, clusters: &mut u32) -> Option<Zone> {
         let mut zone = Zone { earliest_completion: NEVER, latest_invocation: BEFORE_ALL, first };
         let mut value = first;
@@ -252,7 +253,7 @@ impl<'r> Clusters<'r> {
         Some(zone)
     }
 
-    /// The operations of the blocks in their order.
+    /// Returns the operations of the blocks, in the order of `zones`.
     pub fn order(&self, zones: &[Zone]) -> Vec<u32> {
         let reads = Reads::of(self);
         let mut order = Vec::with_capacity(self.register.calls.len());
@@ -271,9 +272,9 @@ impl<'r> Clusters<'r> {
     }
 }
 
-/// The completed reads of each value, in order of invocation.
+/// The completed reads of each value, sorted by invocation.
 struct Reads {
-    /// Those of value number v are `positions[starts[v]..starts[v + 1]]`.
+    /// The reads of value v are `positions[starts[v]..starts[v + 1]]`.
     starts: Vec<u32>,
     positions: Vec<u32>,
 }
@@ -288,7 +289,7 @@ impl Reads {
             total += cluster.reads;
         }
         let mut positions = vec![NONE; total as usize];
-        // `starts[v + 1]` is where the next read of v goes, and ends as where they end.
+        // `starts[v + 1]` is the cursor for value v, and finishes at the end of its range.
         let put = |position: u32| {
             let call = clusters.register.calls[position as usize];
             if let (Call::Read(value), true) = (call, clusters.span(position).by != NEVER) {
@@ -312,12 +313,12 @@ impl Reads {
     }
 }
 
-/// Where a block must or can be.
+/// The interval that a block must cover (forward) or touch (backward).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Zone {
     pub earliest_completion: u32,
     pub latest_invocation: u32,
-    /// Its first value.
+    /// The block's first value.
     pub first: u32,
 }
 
@@ -334,10 +335,10 @@ impl Zone {
         self.earliest_completion.max(self.latest_invocation)
     }
 
-    /// Puts zones into an order of their blocks; `false` if there is none.
+    /// Sorts the zones into a linearization of their blocks. Returns `false` if there is none.
     fn sort(zones: &mut [Zone]) -> bool {
         zones.sort_unstable_by_key(|zone| (zone.begin(), zone.is_forward()));
-        // Where the last forward zone ends.
+        // The end of the last forward zone.
         let mut covered_until = BEFORE_ALL;
         for zone in zones {
             let fits = if zone.is_forward() { zone.begin() } else { zone.end() };

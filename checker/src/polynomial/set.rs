@@ -1,37 +1,35 @@
-//! Sets: O(n log n), and linear in the number of values that all the readers of the whole set saw.
+//! Sets. O(n log n), plus the total size of the whole-set reads.
 //!
-//! Decided are histories in which nothing is removed, however often a value is inserted, with readers of the whole set
-//! ([`Role::Members`]) and of one value ([`Role::Contains`]); and histories without readers of the whole set in which each value is
-//! inserted at most once and removed at most once, if it is removed. Others are left to the general search. What did not complete
-//! may be left out, and observations that did not complete are, as they change nothing.
+//! Two kinds of histories are decided. In the first, nothing is removed; values may be inserted repeatedly and observed
+//! by [`Role::Members`] or [`Role::Contains`]. In the second, there is no [`Role::Members`], and a removed value is
+//! inserted at most once and removed once. Incomplete operations are optional, and incomplete observations are dropped.
 //!
-//! **Nothing is removed.** Then an order is legal if and only if each observation that a value is there comes after one of its
-//! insertions, and each that it is not comes before all of them. The sets that the readers saw grow along any such order. So they
-//! must be a chain; let G₁ ⊂ G₂ ⊂ … be the different ones. A value belongs to the first of them that has it, or behind the last. So
-//! an order is legal if and only if
+//! **Without removals**, an order is legal if and only if each observation of a value's presence follows one of its
+//! insertions, and each observation of its absence precedes all of them. The observed sets grow along such an order, so
+//! the distinct ones form a chain G₁ ⊂ G₂ ⊂ … . A value *belongs* to the first set that contains it, or else after the
+//! last. An order is then legal if and only if:
 //!
-//! 1. all readers of Gₖ come after some insertion of each value that belongs to Gₖ, and before all insertions of values that
-//!    belong behind Gₖ;
-//! 2. `Contains(v, false)` comes before all insertions of v, and `Contains(v, true)` after some.
+//! 1. all readers of Gₖ follow some insertion of each value that belongs to Gₖ, and precede all insertions of later
+//! values;
+//! 2. `Contains(v, false)` precedes all insertions of v, and `Contains(v, true)` follows one.
 //!
-//! (The rest follows along the chain.) A placement (see `ranks`) is found by giving each operation the least rank that
-//! real time and these rules allow, in the order of the chain: first each `Contains(v, false)`, which waits for nothing; then
-//! the insertions of the values of Gₖ, which wait for those and for the readers of Gₖ₋₁; then `Contains(v, true)`, which wait
-//! for the insertion of v that is first, and the readers of Gₖ, which wait for those of all its values. Of several insertions of a
-//! value that one is first which was invoked first: all wait for the same, so its rank is the least; if it did not complete, it
-//! happened if anybody saw the value and not otherwise. By induction no legal order has an operation at a lower rank. So if
-//! one of these ranks is behind the end of its operation's span there is no order; and if none is, reading the operations off by
-//! rank, at equal ranks in the order in which they were placed, is one. ∎
+//! A placement (see `ranks`) gives each operation the least rank that real time and these rules allow, along the chain.
+//! First comes each `Contains(v, false)`, which waits for nothing. The insertions of the values of Gₖ wait for those
+//! and for the readers of Gₖ₋₁. `Contains(v, true)` waits for the first insertion of v, and the readers of Gₖ wait for
+//! the first insertions of all its values. The first insertion is the one invoked first, since all wait for the same
+//! operations; if it is incomplete, it takes effect exactly if the value was observed. By induction, no legal order has
+//! any operation at a lower rank. So if a rank exceeds its operation's span, there is no order; otherwise, sorting
+//! stably by rank gives one. ∎
 //!
-//! **A value that is removed.** Without readers of the whole set each value is a history of its own. If its insertion I happens at
-//! x and its removal R at y:
+//! **With a removal**, and no whole-set reads, each value is an independent history. Let its insertion I happen at
+//! x and its removal R at y. There are three cases:
 //!
-//! - *I did not complete and did not happen*: no `Contains(v, true)` may be there.
-//! - *I happens, and R before it or never*: x is at least the beginning of I, of each `Contains(v, false)`, and of R, if R completed
-//!   (if it did not, it can be left out). The greatest of these is the best x.
-//! - *I and then R*: x ≤ X, the first end of I, R and each `Contains(v, true)`; y ≥ Y, the last beginning of R, I and each `Contains(v,
-//!   true)`. Each `Contains(v, false)` must not have its span strictly between x and y, so the shorter that is the better: x = X and
-//!   y = Y; or, if Y < X, both x and y at Y, which is in the span of I, R and each `Contains(v, true)`.
+//! - *I is incomplete and does not take effect.* There must be no `Contains(v, true)`.
+//! - *R precedes I, or does not take effect.* Then x is at least the start of I, of each `Contains(v, false)`, and of R
+//!   if R completed. The maximum of these is the best x.
+//! - *I precedes R.* Then x ≤ X, the first end among I, R and each `Contains(v, true)`, and y ≥ Y, the last start among
+//!   them. No `Contains(v, false)` may lie strictly between x and y, so the shortest interval is best: x = X and y = Y
+//!   or, if Y < X, x = y = Y, which lies in all those spans.
 //!
 //! There is an order if and only if one of the three allows it. ∎
 
@@ -45,11 +43,11 @@ use crate::class::Role;
 
 pub(super) struct Set {
     values: Vec<OnValue>,
-    /// The readers of the whole set, with the numbers of the values that they saw, each once; those that saw fewer come first.
+    /// Each whole-set read with the distinct value IDs that it returned, smallest set first.
     readers: Vec<(u32, Vec<u32>)>,
 }
 
-/// The operations on a value, by position.
+/// Positions of the operations on one value.
 #[derive(Default)]
 struct OnValue {
     inserts: Vec<u32>,
@@ -59,7 +57,7 @@ struct OnValue {
 }
 
 impl Set {
-    /// Prepares a history of a set; `None` if it is not of the kind that can be decided.
+    /// Returns `None` if the history does not meet the preconditions.
     pub fn new<'c>(operations: &[ByRole<'c>]) -> Option<Set> {
         let mut set = Set { values: Vec::new(), readers: Vec::new() };
         let mut numbers: FxHashMap<&'c Value, u32> = FxHashMap::default();
@@ -99,8 +97,8 @@ impl Set {
         set.values.iter().all(is_decided).then_some(set)
     }
 
-    /// For each value the position in `readers` of the first one that saw it, the number of readers if none did; nothing if
-    /// what they saw is not a chain.
+    /// Returns, for each value, the index of the first reader that saw it, or `readers.len()`. Returns `None` if the
+    /// sets do not form a chain.
     fn first_seen(&self, readers: &[&(u32, Vec<u32>)]) -> Option<Vec<u32>> {
         let mut first = vec![readers.len() as u32; self.values.len()];
         let mut times = vec![0; self.values.len()];
@@ -110,7 +108,7 @@ impl Set {
                 times[value as usize] += 1;
             }
         }
-        // From the first that saw it on, all did.
+        // Every reader after the first must have seen it too.
         let is_chain = first.iter().zip(times).all(|(&first, times)| first + times == readers.len() as u32);
         is_chain.then_some(first)
     }
@@ -136,10 +134,10 @@ impl Set {
         for value in by_reader.map(|value| &self.values[value as usize]) {
             match value.remove.filter(|&remove| ranked.span(remove).is_some()) {
                 None => schedule.grow(value, floor, false).map(|_| ())?,
-                Some(remove) => schedule.come_and_go(value, remove)?,
+                Some(remove) => schedule.place_removed(value, remove)?,
             }
         }
-        Some(schedule.read_off())
+        Some(schedule.to_order())
     }
 }
 
@@ -149,7 +147,7 @@ impl ByRank for Set {
     }
 }
 
-/// Runs of readers that saw the same, each with the position of its first; they must be a chain.
+/// Groups the readers of equal sets, each with the index of its first. The sets must form a chain.
 fn groups<'r>(readers: &'r [&'r (u32, Vec<u32>)]) -> impl Iterator<Item = (u32, &'r [&'r (u32, Vec<u32>)])> {
     let mut position = 0;
     readers.chunk_by(|(_, one), (_, other)| one.len() == other.len()).map(move |group| {
@@ -159,22 +157,22 @@ fn groups<'r>(readers: &'r [&'r (u32, Vec<u32>)]) -> impl Iterator<Item = (u32, 
     })
 }
 
-/// A placement in the making.
+/// A placement under construction.
 struct Schedule<'r> {
     ranked: &'r Ranked,
-    /// Ranks and operations, in the order in which they were placed.
+    /// (rank, operation), in order of placement.
     steps: Vec<(u32, u32)>,
 }
 
 impl Schedule<'_> {
-    /// Places an operation at the first rank from `floor` on that its span allows, if there is one.
+    /// Places an operation at the first rank from `floor` on. Returns `None` if that is outside its span.
     fn place(&mut self, operation: u32, span: Span, floor: u32) -> Option<u32> {
         let rank = span.from.max(floor);
         self.steps.push((rank, operation));
         (rank <= span.by).then_some(rank)
     }
 
-    /// The same; one that did not complete is left out, and does not make anything wait.
+    /// Like `place`, but skips an incomplete operation.
     fn place_completed(&mut self, operation: u32, floor: u32) -> Option<u32> {
         match self.ranked.completed(operation) {
             Some(span) => self.place(operation, span, floor),
@@ -182,7 +180,8 @@ impl Schedule<'_> {
         }
     }
 
-    /// Places the operations on a value that is never removed, its insertions not before `floor`; the rank of the first.
+    /// Places the operations on a value that is never removed, with its insertions not before `floor`. Returns the rank
+    /// of the first insertion.
     fn grow(&mut self, value: &OnValue, mut floor: u32, is_seen: bool) -> Option<u32> {
         for &observation in &value.absent {
             floor = floor.max(self.place_completed(observation, 0)?);
@@ -203,18 +202,18 @@ impl Schedule<'_> {
         Some(inserted_at)
     }
 
-    /// Places the operations on a value that is perhaps inserted and perhaps removed.
-    fn come_and_go(&mut self, value: &OnValue, remove: u32) -> Option<()> {
+    /// Places the operations on a value that has a removal, trying each of the three cases.
+    fn place_removed(&mut self, value: &OnValue, remove: u32) -> Option<()> {
         let before = self.steps.len();
         let insert = value.inserts.first().and_then(|&insert| Some((insert, self.ranked.span(insert)?)));
-        let ways = [Self::never_there, Self::removed_before, Self::removed_after];
+        let ways = [Self::never_inserted, Self::removed_before, Self::removed_after];
         ways.iter().find_map(|way| {
             self.steps.truncate(before);
             way(self, value, insert, remove)
         })
     }
 
-    fn never_there(&mut self, value: &OnValue, insert: Option<(u32, Span)>, remove: u32) -> Option<()> {
+    fn never_inserted(&mut self, value: &OnValue, insert: Option<(u32, Span)>, remove: u32) -> Option<()> {
         let is_seen = value.present.iter().any(|&seen| self.ranked.completed(seen).is_some());
         if is_seen || insert.is_some_and(|(_, span)| span.by < self.ranked.end) {
             return None;
@@ -266,7 +265,7 @@ impl Schedule<'_> {
         Some(())
     }
 
-    fn read_off(self) -> Vec<u32> {
+    fn to_order(self) -> Vec<u32> {
         let order = sorted_by_rank(self.steps.len(), self.ranked.end, |step| self.steps[step].0);
         order.into_iter().map(|step| self.steps[step as usize].1).collect()
     }

@@ -1,49 +1,48 @@
-//! Stacks of distinct values: O(n log n).
+//! Stacks of distinct values. O(n log n).
 //!
-//! `containers` says which histories are meant, and why it is enough to look at those in which every operation happens and every
-//! value leaves; its terms are used here. The scheme, taking away a value that can lie at the bottom, is that of Lee and Mathur
-//! (OOPSLA 2025) and, by other names, of Abdulla, Grahn, Jonsson, Krishna and Mishra, "Efficient Linearizability Monitoring" (PLDI
-//! 2025).
+//! See `containers` for the precondition and the terms. The algorithm repeatedly takes a value that can lie at the
+//! bottom, as in Lee and Mathur (OOPSLA 2025) and Abdulla, Grahn, Jonsson, Krishna and Mishra, "Efficient
+//! linearizability monitoring" (PLDI 2025).
 //!
-//! **Stays.** An order is legal for a stack if and only if the stays of any two values, from insertion to removal, are apart or
-//! one is within the other, and no `Empty` is within any.
+//! **Stays.** A value's *stay* lasts from its insertion to its removal. An order is legal for a stack if and only if
+//! any two stays are disjoint or nested, and no `Empty` is inside a stay.
 //!
-//! **Values without a core** can be inserted and removed at once anywhere between their neighbours in an order, so they are left out
-//! of the argument: there is an order with them if and only if there is one without.
+//! **Values without a core** can be inserted and removed at once in any order, so they do not affect whether one
+//! exists.
 //!
-//! **Lemma 1.** If there is an order, there is one in which the stack is empty at every rank t that lies in no core. Take the
-//! stays that have t strictly within: each within the next. Since t is not in the core of their values, each of these can
-//! be removed at t or inserted at t. Let those leave at t that can, the inner ones first, and then the others enter at t, the
-//! outer ones first. No other value's stay has t strictly within, so it is within what was cut off of one of these stays, or
-//! within what is left, or apart from both. Where the stack was empty at another rank, it still is, as stays only became shorter.
+//! **Lemma 1.** If there is an order, there is one in which the stack is empty at every rank t outside all cores. The
+//! stays that strictly contain t are nested. Since t is not in their cores, each of their values can be removed at t or
+//! inserted at t. Remove those that can be, innermost first, and then insert the others, outermost first. Any other
+//! stay does not strictly contain t, so it lies within the part cut off one of these stays, within the part that
+//! remains, or outside both. Stays only shrink, so the stack remains empty wherever it was.
 //!
-//! Hence an `Empty` has a place if and only if some rank of its span is in no core; and where the cores of all values leave gaps,
-//! the history falls into parts that are decided by themselves. A part is a maximal open interval (A, B) covered by cores, with
-//! the values whose cores lie in it; their stays can be taken to lie within [A, B].
+//! Hence an `Empty` can be placed if and only if its span has a rank outside all cores, and the gaps between cores
+//! split the history into independent parts. A part is a maximal open interval (A, B) covered by cores, with the values
+//! whose cores lie in it. Their stays can be assumed to lie within [A, B].
 //!
-//! **Lemma 2.** In a part one value lies at the bottom from A to B: were there two at the bottom one after the other, then the rank
-//! between them would be in no core. So it enters by A and leaves no earlier than B, as its spans must allow; A is the first end of
-//! an `enters` in the part and B the last beginning of a `leaves`. *Any* value r whose spans allow it will do: take an order,
-//! take r out of it, and let it enter at A before and leave at B after all others. So a part can be ordered if and only if there
-//! is such a value and the part without it can be ordered, which falls into parts again. ∎
+//! **Lemma 2.** In a part, one value lies at the bottom from A to B: between two successive bottom values there would
+//! be a rank outside all cores. Its spans must allow it to enter by A, the first end of an `enters` in the part, and to
+//! leave no earlier than B, the last start of a `leaves`. *Any* value r whose spans allow this will do: take r out of
+//! an order, and let it enter first at A and leave last at B. So a part has an order if and only if it has such a value
+//! and the rest, which splits into parts again, has an order. ∎
 //!
-//! Where removals crashed without a result, an order without them is one; if there is none, that is left to the general search.
+//! An order that ignores crashed removals without a result is a linearization. If there is none, the general search
+//! decides.
 //!
-//! **How it is done.** The part furthest to the left is always next; the value for its bottom is found and taken away. So the
-//! beginnings A never go back, and a value whose `enters` has begun by A stays one that has. In a tree over the values in order of
-//! the beginnings of their cores stand those that have, with the ends of their `leaves`; a part is a range of it, and the greatest
-//! end in it belongs to the value to be taken, if any does. Where a part ends is found in a tree of how many cores cover what is
-//! between a rank and the next.
+//! **Implementation.** The leftmost part is always processed next, so A never decreases, and a value whose `enters` has
+//! started by A stays eligible. A segment tree over the values, sorted by the start of their cores, holds the end of
+//! `leaves` for each eligible one. A part is a range of this tree, and its maximum identifies the bottom value if there
+//! is one. A second tree counts the cores that cover each rank, to find where a part ends.
 
-use super::containers::{Container, Element, Step, read_off};
+use super::containers::{Container, Element, Step, to_order};
 use super::ranks::sorted_by_rank;
 use super::trees::{Cover, Maxima};
 
-/// Insertions and removals of the values with cores, in a legal order and with their ranks; nothing if there is none.
+/// Returns the insertions and removals of the values with cores in a legal order, with their ranks, if there is one.
 fn stays(container: &Container) -> Option<Vec<(u32, Step<'_>)>> {
     let mut parts = Parts::of(container);
     let mut steps = Vec::with_capacity(2 * container.elements.len());
-    // The stays that have begun, each within the one before, with their ends.
+    // The open stays with their ends, outermost first.
     let mut begun: Vec<(u32, &Element)> = Vec::new();
     while let Some(part) = parts.next() {
         while let Some((end, element)) = begun.pop_if(|&mut (end, _)| end <= part.begins) {
@@ -57,7 +56,7 @@ fn stays(container: &Container) -> Option<Vec<(u32, Step<'_>)>> {
     Some(steps)
 }
 
-/// The operations of a stack in an order, if there is one: placed as in the lemmas, up to the end of time.
+/// Returns a linearization, if there is one, placed as in the lemmas.
 pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     let mut steps = stays(container)?;
     let visits = container.elements.iter().filter(|element| element.core().is_none());
@@ -66,8 +65,8 @@ pub(super) fn order(container: &Container) -> Option<Vec<u32>> {
     for empty in &container.empties {
         steps.push((gaps.first_in(empty.span)?, Step::Empty(empty.operation)));
     }
-    // Stays that begin or end at one rank keep their order.
-    Some(read_off(container, &steps))
+    // Stays that begin or end at the same rank keep their order.
+    Some(to_order(container, &steps))
 }
 
 /// A maximal open interval covered by cores.
@@ -77,15 +76,15 @@ struct Part {
     ends: u32,
 }
 
-/// What remains to be ordered.
+/// The values that remain to be ordered.
 struct Parts<'a> {
-    /// Values with cores, in order of the cores' beginnings.
+    /// Values with cores, sorted by the start of the core.
     by_core: Vec<&'a Element>,
-    /// Numbers in `by_core`, in order of the beginnings of `enters`, and how many of them are in `bottoms`, or were.
+    /// Indices into `by_core`, sorted by the start of `enters`. The first `entering` have been added to `bottoms`.
     by_entering: Vec<u32>,
     entering: usize,
     is_taken: Vec<bool>,
-    /// Values before this one are taken.
+    /// All values before this index are taken.
     first: usize,
     bottoms: Maxima,
     cover: Cover,
@@ -114,7 +113,7 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// The part furthest to the left.
+    /// Returns the leftmost part.
     fn next(&mut self) -> Option<Part> {
         while *self.is_taken.get(self.first)? {
             self.first += 1;
@@ -123,7 +122,7 @@ impl<'a> Parts<'a> {
         Some(Part { begins, ends: self.cover.first_gap(begins) })
     }
 
-    /// Takes a value that can lie at the bottom of the part furthest to the left out of it, if there is one.
+    /// Takes a value that can lie at the bottom of `part`, the leftmost one.
     fn take_bottom(&mut self, part: &Part) -> Option<&'a Element> {
         while let Some(&number) = self.by_entering.get(self.entering) {
             let element = self.by_core[number as usize];

@@ -1,10 +1,10 @@
-//! Two trees over positions, each in an array where the children of i are 2 i and 2 i + 1: O(log n) for everything but making one.
+//! Two array-based segment trees, in which node i has the children 2i and 2i + 1. Updates and queries take O(log n).
 
-/// Numbers, all 0 at first, and where in a range the greatest is.
+/// Point updates and range-maximum queries. All values are initially 0.
 #[derive(Debug)]
 pub(super) struct Maxima {
     leaves: usize,
-    /// The greatest number below each node.
+    /// The maximum in each subtree.
     greatest: Vec<u32>,
 }
 
@@ -14,7 +14,6 @@ impl Maxima {
         Maxima { leaves, greatest: vec![0; 2 * leaves] }
     }
 
-    /// Makes one of them `number`.
     pub fn set(&mut self, position: usize, number: u32) {
         let mut node = self.leaves + position;
         self.greatest[node] = number;
@@ -24,7 +23,7 @@ impl Maxima {
         }
     }
 
-    /// Where the greatest of those from `from` on and before `to` is, unless all are 0.
+    /// Returns the position of the maximum in `from..to`, or `None` if all are 0.
     pub fn greatest(&self, from: usize, to: usize) -> Option<usize> {
         let (mut low, mut high) = (self.leaves + from, self.leaves + to);
         let mut best = 0;
@@ -53,18 +52,18 @@ impl Maxima {
     }
 }
 
-/// How many intervals cover what is between each rank and the next. (Or any other numbers, if *covered* is read as: more than 0.)
+/// Counts the intervals that cover each unit interval (r, r + 1). A position is *covered* if its count is positive.
 #[derive(Debug)]
 pub(super) struct Cover {
     leaves: usize,
-    /// The least number below each node, but for what is to be added at nodes above it.
+    /// The minimum in each subtree, excluding pending additions at its ancestors.
     least: Vec<i32>,
-    /// What is to be added to all numbers below each node, and is in its `least` already.
+    /// The pending addition for each subtree, already included in its `least`.
     added: Vec<i32>,
 }
 
 impl Cover {
-    /// From by how much the number changes at each rank.
+    /// Builds the tree from the differences between consecutive counts.
     pub fn new(change: &[i32]) -> Cover {
         let leaves = change.len().next_power_of_two();
         let mut least = vec![0; 2 * leaves];
@@ -79,7 +78,7 @@ impl Cover {
         Cover { leaves, least, added: vec![0; 2 * leaves] }
     }
 
-    /// Takes an interval away.
+    /// Decrements the counts in `from..to`.
     pub fn uncover(&mut self, from: usize, to: usize) {
         let (mut low, mut high) = (self.leaves + from, self.leaves + to);
         let (first, last) = (low, high - 1);
@@ -111,15 +110,15 @@ impl Cover {
         }
     }
 
-    /// The first rank from `from` on that nothing covers up to the next; there is one, as nothing covers what is behind the end.
+    /// Returns the first uncovered position from `from` on. The end is never covered.
     pub fn first_gap(&self, from: u32) -> u32 {
-        // What is added above `node`, for a number below it to be true.
+        // Sum of the pending additions above `node`.
         let mut node = self.leaves + from as usize;
         let mut above: i32 = std::iter::successors(Some(node / 2), |&up| Some(up / 2))
             .take_while(|&up| up > 0)
             .map(|up| self.added[up])
             .sum();
-        // Up, to the first subtree not before `from` with a gap; each step to the right of what was looked at.
+        // Climb and move right until a subtree contains a gap.
         while self.least[node] + above > 0 {
             while node % 2 == 1 {
                 node /= 2;
@@ -145,7 +144,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn the_greatest_of_a_range_is_the_one_that_looking_at_all_finds(
+        fn range_maximum_matches_a_linear_scan(
             numbers in proptest::collection::vec((0..40_usize, 0..50_u32), 0..60),
             ranges in proptest::collection::vec((0..=40_usize, 0..=40_usize), 1..20),
         ) {
@@ -165,7 +164,7 @@ mod tests {
         }
 
         #[test]
-        fn the_first_gap_is_the_one_that_counting_finds(
+        fn first_gap_matches_a_linear_scan(
             intervals in proptest::collection::vec((0..40_usize, 1..20_usize), 0..30),
         ) {
             let mut change = vec![0; 61];

@@ -1,30 +1,31 @@
-//! Observations of inequality on a register with unique values: a compare-and-set that failed because the register held
-//! something else than `a`.
+//! Failed comparisons on a register with unique writes: a compare-and-set that found a value other than `a`.
 //!
-//! They change nothing, so a history with them is linearizable only if it is without them; and since each value is held for
-//! one stretch of time, an observation asks no more than that its interval [x, y] is not strictly inside of the stretch of `a`. What
-//! is known of the stretch does not depend on the order of blocks: let `a` be the value number i of its block.
+//! These observations change nothing, so the history must be linearizable without them. Each value is held for one
+//! contiguous *stretch*, and an observation only requires that its interval [x, y] is not strictly inside the stretch
+//! of `a`. Let `a` be the i-th value of its block; the notation is that of `register`.
 //!
-//! **Impossible.** It begins at tᵢ, which is at most the least of hᵢ…hₖ; if that is before x, the observation comes after it. Then the next value
-//! must be written by y. Within the block that is not before max(l₁…lᵢ₊₁), and not before the block's latest invocation if `a` is its
-//! last; and then it takes another block that begins with an operation invoked by y, and of which no operation
-//! completes before one of this block is invoked (else it precedes this one), or an operation that never completed and was not needed so far: a
-//! write, or a compare-and-set that expects `a`. If there is none, then the history cannot be linearized.
+//! **A necessary condition**, independent of the order of the blocks. The stretch begins at tᵢ ≤ min(hᵢ…hₖ). If that is
+//! before x, the observation must follow the stretch, so the next value must be written by y. Within the block, that
+//! happens no earlier than max(l₁…lᵢ₊₁). If `a` is last, it happens no earlier than the block's latest invocation, and
+//! it needs one of two things. Either another block starts with an operation invoked by y and does not precede this one
+//! in real time, or an otherwise unused incomplete operation is available: a write, or a compare-and-set that expects
+//! `a`. If this fails, the history is not linearizable.
 //!
-//! **Possible.** For a given order of the other operations the observations are put in greedily, in order of invocation, each at the first
-//! place that is behind everything that completed before it and where the register holds something else. If any way to put them in exists,
-//! so does this one: each stands no later than in the other. Orders that are tried: every block as early as possible, every block as late as
-//! possible, and both once more with operations that never completed put behind blocks whose last value is held for too long.
+//! **A sufficient condition.** Given an order of the other operations, observations are inserted greedily by
+//! invocation, each at the first place that respects real time and where the register holds another value. If any
+//! insertion works, this one does, because it places each observation no later. Four orders are tried: all blocks as
+//! early as possible, all as late as possible, and both again with unused incomplete operations inserted after the
+//! blocks whose last value is held too long.
 //!
-//! **Between the two** the algorithm does not know. Which order of the blocks suits all observations at once may well be a hard problem (each is a
-//! choice between "begins late" and "ends early"), so the general search has to decide.
+//! **Otherwise** the general search decides. Each observation is a choice between "begins late" and "ends early", and
+//! satisfying all of them at once may well be hard.
 
 use super::Answer;
 use super::ranks::Span;
 use super::register::{Call, Clusters, INITIAL, NEVER, NONE, Zone};
 use crate::sort::sort_by_numbers;
 
-/// An observation that a register held something else than a value.
+/// An observation that the register did not hold `value`.
 #[derive(Clone, Copy, Debug)]
 struct Observation {
     position: u32,
@@ -32,7 +33,8 @@ struct Observation {
     span: Span,
 }
 
-/// The answer, given the zones of the blocks, which are possible without the observations; `None` if it is not known.
+/// Decides the history, given zones that are feasible without the observations. Returns `None` if neither condition
+/// applies.
 pub(super) fn decide(clusters: &Clusters<'_>, zones: &mut [Zone]) -> Option<Answer> {
     let observations = observations(clusters);
     let spare = Spare::of(clusters);
@@ -54,7 +56,7 @@ pub(super) fn decide(clusters: &Clusters<'_>, zones: &mut [Zone]) -> Option<Answ
     None
 }
 
-/// Those that must be explained, in order of invocation.
+/// Returns the completed observations, sorted by invocation.
 fn observations(clusters: &Clusters<'_>) -> Vec<Observation> {
     let mut observations: Vec<Observation> = (0..)
         .zip(&clusters.register.calls)
@@ -69,11 +71,11 @@ fn observations(clusters: &Clusters<'_>) -> Vec<Observation> {
     observations
 }
 
-/// Operations that never completed and are not needed by anything but, perhaps, an observation.
+/// Incomplete operations that only an observation might need.
 struct Spare {
-    /// Plain writes: invocation and value, in order of invocation.
+    /// Plain writes as (invocation, value), sorted.
     writes: Vec<(u32, u32)>,
-    /// Compare-and-sets: the value expected, invocation and new value, in that order.
+    /// Compare-and-sets as (expected value, invocation, new value), sorted.
     compare_and_sets: Vec<(u32, u32, u32)>,
 }
 
@@ -93,21 +95,21 @@ impl Spare {
         spare
     }
 
-    /// Whether there is one that can follow `value` and was invoked by then.
+    /// Returns whether a spare operation invoked by `by` can overwrite `value`.
     fn can_follow(&self, value: u32, by: u32) -> bool {
         self.writes.first().is_some_and(|&(invoked, _)| invoked <= by)
             || self.compare_and_set(value, by).is_some()
     }
 
-    /// The new value of a compare-and-set that expects `value` and was invoked by then.
+    /// Returns the new value of a spare compare-and-set that expects `value` and was invoked by `by`.
     fn compare_and_set(&self, value: u32, by: u32) -> Option<u32> {
         let first = self.compare_and_sets.partition_point(|&(expected, ..)| expected < value);
         let &(expected, invoked, new) = self.compare_and_sets.get(first)?;
         (expected == value && invoked <= by).then_some(new)
     }
 
-    /// The blocks and, behind those whose last value is held for too long, something spare, as far as there is. Those that
-    /// need it soonest are served first: what suits them suits the others too.
+    /// Returns the blocks with spare operations inserted after those whose last value is held too long. The earliest
+    /// deadline is served first, since an operation that meets it meets the others too.
     fn inserted(
         &self,
         blocks: &[Zone],
@@ -138,23 +140,23 @@ impl Spare {
     }
 }
 
-/// What is known of the time for which a value is held, whatever the order of the blocks.
+/// Bounds on the period for which a value is held, in any order of the blocks.
 #[derive(Clone, Copy)]
 struct Stretch {
     begins_by: u32,
     ends_from: u32,
-    /// Whether the next block ends it.
+    /// Whether the value is the last of its block.
     is_last: bool,
-    /// The latest invocation in its block.
+    /// The first value and the latest invocation of its block.
     block: (u32, u32),
 }
 
-/// The same for all values that are held.
+/// The stretches of all values that take effect.
 struct Stretches<'s> {
-    /// By number of the value.
+    /// Indexed by value ID.
     of_value: Vec<Option<Stretch>>,
-    /// By the invocation of their first write: the two blocks so far whose earliest completions are the latest, as
-    /// (completion, first value).
+    /// For each block, sorted by the invocation of its first write: the two blocks up to it with the latest earliest
+    /// completions, as (completion, first value).
     latest: Vec<(u32, [(u32, u32); 2])>,
     spare: &'s Spare,
 }
@@ -185,7 +187,7 @@ impl<'s> Stretches<'s> {
         Stretches { of_value, latest: latest.collect(), spare }
     }
 
-    /// Whether none of the observations is impossible.
+    /// Returns whether all observations meet the necessary condition.
     fn allow(&self, observations: &[Observation]) -> bool {
         observations.iter().all(|observation| {
             let Some(stretch) = self.of_value[observation.value as usize] else { return true };
@@ -198,7 +200,7 @@ impl<'s> Stretches<'s> {
         })
     }
 
-    /// Whether another block can come behind this one and begin by then.
+    /// Returns whether another block can follow this one and begin by `by`.
     fn can_be_followed(&self, stretch: Stretch, by: u32) -> bool {
         let (block, latest_invocation) = stretch.block;
         let begun = self.latest.partition_point(|&(first_write, _)| first_write <= by);
@@ -210,12 +212,12 @@ impl<'s> Stretches<'s> {
     }
 }
 
-/// Notes the stretches of a block, whose values are `chain`.
+/// Computes the stretches of the block whose values are `chain`.
 fn stretch(clusters: &Clusters<'_>, zone: Zone, chain: &[u32], of_value: &mut [Option<Stretch>]) {
     let mut ends_from = zone.latest_invocation;
     let mut begins_by = NEVER;
     let mut from = 0;
-    // The earliest end of each stretch is the earliest beginning of the next.
+    // The earliest end of each stretch is the earliest start of the next.
     let mut ends = Vec::with_capacity(chain.len());
     for &value in chain {
         let cluster = &clusters.clusters[value as usize];
@@ -236,17 +238,17 @@ fn stretch(clusters: &Clusters<'_>, zone: Zone, chain: &[u32], of_value: &mut [O
     }
 }
 
-/// The operations in the order of their blocks, to put observations in.
+/// An order of the blocks' operations, into which observations are inserted.
 struct Order<'c, 'r> {
     clusters: &'c Clusters<'r>,
     operations: Vec<u32>,
-    /// The value held before each operation, and behind the last.
+    /// The value held before each operation, and after the last.
     held: Vec<u32>,
-    /// For each value the place where it is held no longer.
+    /// For each value, the first place at which it is no longer held.
     held_until: Vec<u32>,
-    /// The latest invocation up to and with each operation.
+    /// Prefix maxima of the invocations.
     invoked_by: Vec<u32>,
-    /// The earliest completion from each operation on.
+    /// Suffix minima of the completions.
     completed_from: Vec<u32>,
 }
 
@@ -287,12 +289,12 @@ impl<'c, 'r> Order<'c, 'r> {
         value
     }
 
-    /// The order with the observations in it, or those that have no place.
+    /// Returns the order with the observations inserted, or those that do not fit.
     fn with(&self, observations: &[Observation]) -> Result<Vec<u32>, Vec<Observation>> {
         let places = self.places(observations)?;
         let mut placed: Vec<(u32, u32)> =
             places.into_iter().zip(observations.iter().map(|observation| observation.position)).collect();
-        // At one place they stay in order of invocation.
+        // Observations at the same place stay sorted by invocation.
         sort_by_numbers(&mut placed, |&(place, _)| (place.into(), 0));
         let mut merged = Vec::with_capacity(self.operations.len() + observations.len());
         let mut placed = placed.into_iter().peekable();
@@ -305,14 +307,14 @@ impl<'c, 'r> Order<'c, 'r> {
         Ok(merged)
     }
 
-    /// The place of each observation: the number of operations before it.
+    /// Returns, for each observation, the number of operations before it.
     fn places(&self, observations: &[Observation]) -> Result<Vec<u32>, Vec<Observation>> {
         let mut places = Vec::with_capacity(observations.len());
         let mut without_place = Vec::new();
         let mut by_completion: Vec<usize> = (0..observations.len()).collect();
         sort_by_numbers(&mut by_completion, |&number| (observations[number].span.by.into(), 0));
         let mut completed = by_completion.into_iter().peekable();
-        // The furthest place of an observation that completed.
+        // The latest place of an observation that has completed.
         let mut furthest = 0;
         for &observation in observations {
             let Span { from: invoked, by: last } = observation.span;

@@ -1,40 +1,39 @@
-//! Removals that crashed, so that nobody knows what they took: which values did they take from a queue or a bag?
+//! Assigns values to crashed removals from a queue or a bag, whose results are unknown.
 //!
-//! The rules of `containers` hold as before: they make each value leave, one that no operation is known to have removed at the end of
-//! time. (If a crashed insertion's value was taken by such a removal, leave out both.) Call the latter values *lost*, and give a
-//! lost value one of these removals, invoked at u: then it leaves from u on, instead of at the end of time. So more is possible
-//! with an earlier u, and with as many removals as there are. If there is an order without any of them, none is needed.
+//! The rules of `containers` still apply, and remove some values only at the end of time. (If a crashed removal took
+//! the value of a crashed insertion, drop both.) Call those values *lost*. Assigning a crashed removal invoked at u to
+//! a lost value lets it leave from u on. An earlier u, and more removals, only permit more orders. If there is an order
+//! without any assignment, none is needed.
 //!
-//! **What a lost value v needs.** Its removal matters in two ways. *In a queue*, v must leave before each value b that certainly entered
-//! after it, `v.enters` before `b.enters`, can leave, so by D(v), the first end of a `leaves` of such a b; u ≤ D(v) is also enough for
-//! these two (the relation of `queue` has then no cycle of v and b). In a bag D(v) is the end of time. *And* if an `Empty` is placed
-//! at a rank t behind the end of `v.enters`, then u ≤ t; then v's core, if there is one, ends by t.
+//! **Constraints on a lost value v.** In a queue, v must leave before each value b that certainly entered after it. So
+//! it must leave by D(v), the first end of `b.leaves` among such b; and u ≤ D(v) suffices, because the relation in
+//! `queue` then has no cycle of v and b. In a bag, D(v) is the end of time. In addition, if an `Empty` is placed at a
+//! rank t after the end of `v.enters`, then u ≤ t, so that v's core ends by t.
 //!
-//! So, once the ranks t of all `Empty`s are chosen outside of the cores of values that are not lost, each lost value has a deadline,
-//! the least of D(v) and the first t behind the end of `v.enters`; and removals can be given to lost values so that all deadlines
-//! are met if and only if, for every rank T, at most as many lost values have a deadline by T as removals were invoked by T; the
-//! earliest removal goes to the earliest deadline.
+//! Fix the ranks of all `Empty`s outside the cores of the values that are not lost. Each lost value then has a
+//! deadline: the minimum of D(v) and the first such t after the end of `v.enters`. All deadlines can be met if and only
+//! if, for every rank T, the lost values with a deadline by T are no more than the removals invoked by T. The earliest
+//! removal goes to the earliest deadline.
 //!
-//! **Where `Empty`s can be.** Let m(T) be the greatest of the ranks t up to T. The lost values with a deadline by T are those with
-//! D(v) ≤ T or with `v.enters` ending before m(T); for every t up to T asks for no more than m(T) does. So the condition for T is one on
-//! m(T) alone; and it holds for m(T) only if it would hold for every other t up to T, which asks for fewer. Hence it holds for all T if
-//! and only if, for each `Empty` by itself, its rank t is *possible*: for every T ≥ t, at most as many lost values have D(v) ≤ T or
-//! `v.enters` ending before t as removals were invoked by T (and, if there is no `Empty`, for every T with D(v) ≤ T alone). So each
-//! `Empty` is placed at the first possible rank of its span that is in no core of a value that is not lost. Ranks of events are
-//! enough: let t lie anywhere, then the last beginning of an operation up to t is in the span as well; no core ends between the
-//! two, no removal is invoked, and no more values have entered. ∎
+//! **Placing the `Empty`s.** Let m(T) be the last rank of an `Empty` up to T. The lost values with a deadline by T are
+//! those with D(v) ≤ T or with `v.enters` ending before m(T), since an earlier `Empty` requires a subset of these. So
+//! the condition for T depends only on m(T), and implies the same condition for every earlier `Empty`. It therefore
+//! holds for all T if and only if each `Empty`'s rank t is *possible* by itself: for every T ≥ t, the lost values with
+//! D(v) ≤ T or with `v.enters` ending before t are no more than the removals invoked by T. (Without an `Empty` up to T,
+//! only D(v) ≤ T counts.) Each `Empty` goes to the first possible rank of its span outside the cores of the values that
+//! are not lost. Ranks of events suffice: for any t, the last invocation up to t is also in the span, and between the
+//! two no core ends, no removal is invoked and no value enters. ∎
 //!
-//! **Removals in flight** at the end of a prefix, of which it is known what they returned later, make it a question whether the value
-//! they are on left by them or was lost. Without `Empty`s a value is lost only if its own removal misses D(v); with `Empty`s it is left
-//! to the general search.
+//! **Removals in flight** at the end of a prefix have known results, so their values may leave through them or be lost.
+//! Without `Empty`s, a value is lost only if its own removal misses D(v). With `Empty`s, the general search decides.
 
 use super::Answer;
 use super::containers::{Container, Element};
 use super::ranks::{Span, sorted_by_rank};
 use super::trees::Cover;
 
-/// The answer on a container in which removals crashed, where `order` finds an order without any, and `deadlines` are the D(v) of
-/// all elements; `None` if it cannot be told.
+/// Decides a container that may have crashed removals. `order` finds an order that ignores them, and `deadlines`
+/// computes D(v) for all elements. Returns `None` if the general search must decide.
 pub(super) fn decide(
     mut container: Container,
     deadlines: fn(&Container) -> Option<Vec<u32>>,
@@ -56,7 +55,7 @@ pub(super) fn decide(
     Some(order.map_or(Answer::NonLinearizable, Answer::Linearizable))
 }
 
-/// A value that was perhaps taken by a removal that crashed.
+/// A value that a crashed removal may have taken.
 #[derive(Clone, Copy)]
 struct Lost {
     element: u32,
@@ -67,7 +66,7 @@ struct Lost {
 
 fn lost(container: &Container, deadlines: &[u32]) -> Vec<Lost> {
     let elements = (0..).zip(&container.elements).zip(deadlines);
-    // One whose own removal meets the deadline is not lost.
+    // A value whose own removal meets the deadline is not lost.
     let is_lost = |element: &Element, deadline: u32| {
         element.leaves.by == container.end && (element.remove.is_none() || element.leaves.from > deadline)
     };
@@ -77,7 +76,7 @@ fn lost(container: &Container, deadlines: &[u32]) -> Vec<Lost> {
         .collect()
 }
 
-/// Gives removals to those of the lost values that need one, if there are enough in time.
+/// Assigns removals to the lost values that need one. Returns `None` if a deadline cannot be met.
 fn assign(container: &mut Container, mut lost: Vec<Lost>) -> Option<()> {
     let next_possible = next_possible(container, &lost);
     let mut is_empty_at = vec![false; container.end as usize + 1];
@@ -108,14 +107,14 @@ fn assign(container: &mut Container, mut lost: Vec<Lost>) -> Option<()> {
     Some(())
 }
 
-/// For each rank the first from it on at which there may be an `Empty`, or the end.
+/// Returns, for each rank, the next rank at which an `Empty` is possible, or the end.
 fn next_possible(container: &Container, lost: &[Lost]) -> Vec<u32> {
     let end = container.end as usize;
     let mut is_lost = vec![false; container.elements.len()];
     for value in lost {
         is_lost[value.element as usize] = true;
     }
-    // By how much the number of removals exceeds that of the values that need one, and one more; at the end 0.
+    // Differences of: removals invoked, minus values due, plus one. The total at the end is 0.
     let mut change = vec![0; end + 1];
     change[0] = 1;
     for &(invoked, _) in &container.crashed_removals {
@@ -140,11 +139,11 @@ fn next_possible(container: &Container, lost: &[Lost]) -> Vec<u32> {
     next_of(&is_possible)
 }
 
-/// For each position the first from it on that is true; the last one if none is.
-fn next_of(is_it: &[bool]) -> Vec<u32> {
-    let mut next = vec![is_it.len() as u32 - 1; is_it.len()];
-    for position in (0..is_it.len() - 1).rev() {
-        next[position] = if is_it[position] { position as u32 } else { next[position + 1] };
+/// Returns, for each position, the next one that is `true`, or else the last.
+fn next_of(flags: &[bool]) -> Vec<u32> {
+    let mut next = vec![flags.len() as u32 - 1; flags.len()];
+    for position in (0..flags.len() - 1).rev() {
+        next[position] = if flags[position] { position as u32 } else { next[position + 1] };
     }
     next
 }

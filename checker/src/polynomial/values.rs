@@ -1,4 +1,4 @@
-//! The values of a register's history as numbers, and whether each is written at most once.
+//! Interns the values of a register history, and checks that writes are unique.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -8,7 +8,7 @@ use crate::class::Role;
 
 pub(super) struct Values<'v> {
     numbers: FxHashMap<&'v Value, u32>,
-    /// For each number.
+    /// Indexed by value ID.
     facts: Vec<Facts>,
 }
 
@@ -20,7 +20,7 @@ struct Facts {
 }
 
 impl<'v> Values<'v> {
-    /// Only the initial value, which is number [`INITIAL`].
+    /// Interns the initial value as [`INITIAL`].
     pub fn new(initial: &'v Value) -> Values<'v> {
         let facts = vec![Facts { is_written: true, ..Facts::default() }];
         Values { numbers: FxHashMap::from_iter([(initial, INITIAL)]), facts }
@@ -41,7 +41,7 @@ impl<'v> Values<'v> {
         number
     }
 
-    /// The number of a value that is written; one of its own if that was written before.
+    /// Returns the ID of a written value, or a fresh ID if it was written before.
     fn written(&mut self, value: &'v Value) -> u32 {
         let number = self.number(value);
         let facts = &mut self.facts[number as usize];
@@ -54,12 +54,12 @@ impl<'v> Values<'v> {
         self.facts.len() as u32 - 1
     }
 
-    /// The call, if it is one on a register.
+    /// Converts a role to a call. Returns `None` if it is not a register role.
     pub fn call(&mut self, role: Role<'v>) -> Option<Call> {
         Some(match role {
             Role::Read(value) => Call::Read(self.observed(value)),
             Role::Write(value) => Call::Write(self.written(value)),
-            // It is there before and after.
+            // The value does not change, so this is a read.
             Role::CompareAndSet { expected, new } if expected == new => Call::Read(self.observed(expected)),
             Role::CompareAndSet { expected, new } => {
                 Call::CompareAndSet { expected: self.observed(expected), new: self.written(new) }
@@ -69,8 +69,8 @@ impl<'v> Values<'v> {
         })
     }
 
-    /// How many there are, if none is both observed and written twice. (What nobody observes may be written as often as it likes:
-    /// each time it is as good as a value of its own.)
+    /// Returns the number of IDs, or `None` if an observed value is written twice. An unobserved value may be written
+    /// repeatedly: each write counts as a distinct value.
     pub fn unique(&self) -> Option<u32> {
         let is_unique = |facts: &Facts| !(facts.is_written_again && facts.is_observed);
         self.facts.iter().all(is_unique).then_some(self.facts.len() as u32)

@@ -1,21 +1,20 @@
-//! Registers that are appended to.
+//! Removal rules for registers with appends.
 //!
-//! What observes nothing else than the value that it finds may go alone, as of other registers. An operation x that changes the value (by a
-//! write, a compare-and-set or an append) may go with every operation that can come behind it *with no write between*, and that may have
-//! observed it: one that observed a value which begins with what x wrote, or has in it what x appended; or any observation of inequality.
-//! Appends themselves may stay.
+//! Pure observations can be dropped alone. A change x (a write, compare-and-set or append) is dropped together with
+//! every operation that can follow it *with no write in between* and may have observed it: one whose value starts with
+//! what x wrote or contains what x appended, or any failed comparison. Later appends may stay.
 //!
-//! There is a write between x and o if one completed that was invoked after x completed, and that before o was invoked. A compare-and-set is
-//! a write here: what it leaves does not depend on what was there.
+//! A write is between x and o if it was invoked after x completed, and completed before o was invoked. A
+//! compare-and-set counts as a write, because its result does not depend on the previous state.
 //!
-//! **Why it is sound.** Take a set U that is closed under these bonds out of a linearization. Let o be an operation that stays and observes, w
-//! the last write before it in the linearization, and A the appends between w and o. If w and A stay, o finds what it found. If
-//! one of them, x, is in U, then no write is between x and o, and what o observed begins with what w wrote and has in it what was appended:
-//! so o is in U as well. If there is no w, the same is true with the initial value. Writes are legal anywhere; and so are appends, if the history is of one
-//! [`Kind`]. Of others only pure calls are left out.
+//! **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining observation,
+//! w the last write before it in the original (or the initial value), and A the appends in between. If w and A remain,
+//! o finds the same value. If one of them, x, is in U, then no write is between x and o, and o's value starts with w's
+//! and contains each append of A; so o is in U, a contradiction. Writes are always legal, and so are appends if the
+//! history has one [`Kind`]. Otherwise only pure calls are removable.
 //!
-//! So that what is left can be believed, an observation also keeps everything else that may have had a part in what it saw, if it was invoked in
-//! time: a stale read would else stand there alone, of a value that nobody wrote. More bonds make nothing unsound.
+//! For readability, an observation also keeps every change invoked before its completion that may have contributed to
+//! its value. Otherwise a stale read would look like a read of an unwritten value. Extra bonds never affect soundness.
 
 use labrys_history::Value;
 
@@ -24,10 +23,10 @@ use crate::class::Role;
 use crate::linearizable::Interval;
 use crate::polynomial::Kind;
 
-/// For each operation, and in any case, so much is looked at: a pair of operations, and more if much was observed.
+/// Work limit: steps per operation, and a constant. See [`cost`].
 const STEPS: (usize, usize) = (512, 1 << 16);
 
-/// What may be left out of the history of a register that is appended to; `None` if too little is known, or there are too many bonds.
+/// Returns `None` if the rules do not apply or give too many bonds.
 pub(super) fn of_growing_register<C>(
     intervals: &[Interval<C>],
     initial: &Value,
@@ -54,11 +53,11 @@ pub(super) fn of_growing_register<C>(
             continue;
         }
         let interval = &intervals[position as usize];
-        let overwritten_ns = writes.overwritten_ns(interval);
+        let overwritten_at = writes.overwritten_at(interval);
         for observer in observers.between(interval.invoked_at, u64::MAX) {
             let observation = &roles[observer as usize];
             steps_left = steps_left.checked_sub(cost(observation))?;
-            let is_in_time = intervals[observer as usize].invoked_at <= overwritten_ns;
+            let is_in_time = intervals[observer as usize].invoked_at <= overwritten_at;
             let is_bound = match observation {
                 Role::CompareUnequal(_) => is_in_time,
                 _ => may_show(observation, role),
@@ -74,7 +73,7 @@ pub(super) fn of_growing_register<C>(
     Some(Removal { removable: vec![true; roles.len()], bonds })
 }
 
-/// What it costs to look into what was observed.
+/// Returns the cost of searching an observed value, in steps.
 fn cost(observation: &Role<'_>) -> usize {
     let (Role::Read(observed) | Role::CompareAndSet { expected: observed, .. }) = observation else {
         return 1;
@@ -86,7 +85,7 @@ fn cost(observation: &Role<'_>) -> usize {
     }
 }
 
-/// Whether an observation can be one of a value that `change` had a part in.
+/// Returns whether `change` may have contributed to the value that `observation` saw.
 fn may_show(observation: &Role<'_>, change: &Role<'_>) -> bool {
     let (Role::Read(observed) | Role::CompareAndSet { expected: observed, .. }) = observation else {
         return true;

@@ -1,32 +1,32 @@
-//! What may be left out of the history of a lock or semaphore: acquisitions with their releases.
+//! Removal rules for locks and semaphores: an acquisition is dropped with its release.
 //!
-//! # The argument
+//! # Soundness
 //!
-//! Let every release have an acquisition *of its own* that took as much as it gives back (of a lock that knows its holder: by the same
-//! client) and that completed *before the release was invoked*. Nothing else is asked of this assignment; histories in which
-//! clients release what they acquired have one. What a linearization has acquired and not released at some place is then
-//! the sum of the acquisitions whose releases it does not have yet: each release finds its own acquisition before it, for that one completed
-//! before it was invoked. Call those acquisitions *outstanding* there.
+//! Assign to every release a distinct acquisition of the same number of permits (by the same client, if the lock tracks
+//! its holder) that completed *before the release was invoked*. Any such assignment will do, and one exists if clients
+//! release what they acquired. In a linearization, each release then follows its own acquisition. So the permits held
+//! at any point are those of the *outstanding* acquisitions, whose releases have not occurred yet.
 //!
-//! **A pair may go.** Take an acquisition a and its release r out of a linearization. Before a and behind r nothing changes; between them
-//! is taken what was, less what a took, in words: the outstanding ones but a.
-//! - Another release between them finds its own acquisition outstanding, which is not a: it has what it gives back. (Of a lock that knows its
-//!   holder: that one is the same client's, who therefore still holds it.)
-//! - Another acquisition between them finds at least as much free as it found. (Of a lock that knows its holder: the holder between a and r was
-//!   the client of a, since a is outstanding; so only that client can have acquired there, and it still can.)
-//! - Whoever was *denied* something may have been denied for a alone: such observations that can stand between a and r must go as well.
-//!   Those that can are not completed before a is invoked, and not invoked after r is completed.
-//! - That something was free, or not held by the caller, stays true when less is held.
+//! **A pair can be dropped.** Remove an acquisition a and its release r from a linearization. Nothing changes before a
+//! or after r. In between, all outstanding acquisitions other than a are still held.
 //!
-//! A release that crashed, or is in flight at the end of a prefix, may be missing in the linearization; then a is outstanding
-//! to the end, and the same holds from a on. Fences: without a, later tokens are compared with no greater ones.
+//! - Another release finds its own acquisition outstanding, so it can return those permits. If the lock tracks its
+//!   holder, that is the same client.
+//! - Another acquisition finds at least as many permits free. If the lock tracks its holder, only a's client could
+//!   acquire there, and it still can.
+//! - A *denial* may have been caused by a alone, so every denial that overlaps the span from a's invocation to r's
+//!   completion is dropped too.
+//! - An observation that the lock was free, or not held by the caller, stays true when less is held.
 //!
-//! **An acquisition without release** is outstanding from its place to the end: the same argument, with all that are denied something
-//! and do not complete before it is invoked.
+//! If r is incomplete, it may be missing from the linearization; then a is outstanding until the end, and the same
+//! argument holds from a on. Dropping a never raises the fencing token that later ones are compared with.
 //!
-//! **Several of them** may go, one after the other: what is left still has the assignment.
+//! **An acquisition without a release** is outstanding until the end. It is dropped with every denial that does not
+//! complete before its invocation.
 //!
-//! Where some release has no such acquisition, nothing of this is said: it may release what another was assigned.
+//! **Several pairs** can be dropped in turn, because the rest keeps its assignment.
+//!
+//! If some release has no such acquisition, no rules are given: it might release the permits assigned to another.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -35,11 +35,11 @@ use super::{Observers, Removal};
 use crate::class::Role;
 use crate::linearizable::Interval;
 
-/// What has no acquisition in the history: that of the first moment.
-const AT_FIRST: u32 = u32::MAX;
+/// Stands for the acquisition of a permit that is held initially.
+const INITIALLY_HELD: u32 = u32::MAX;
 
-/// What may be left out, by roles; `None` if some release has no acquisition of its own, or there are more than `limit` bonds.
-/// `is_held`: whether a permit is taken before the first operation. O(n log n + bonds).
+/// Returns `None` if a release has no acquisition of its own, or there are more than `limit` bonds. `is_held` says
+/// whether a permit is held initially. O(n log n + bonds).
 pub(super) fn of_lock<C>(
     intervals: &[Interval<C>],
     roles: &[Role<'_>],
@@ -50,7 +50,7 @@ pub(super) fn of_lock<C>(
     let mut removable = vec![true; intervals.len()];
     let mut bonds = Vec::new();
     for (release, acquisition) in acquisitions(intervals, roles, is_held)? {
-        if acquisition == AT_FIRST {
+        if acquisition == INITIALLY_HELD {
             removable[release as usize] = false;
         } else {
             release_of[acquisition as usize] = Some(release);
@@ -79,11 +79,12 @@ pub(super) fn of_lock<C>(
     Some(Removal { removable, bonds })
 }
 
-/// Each release with an acquisition of its own: of those that completed before it was invoked, the one that completed last
-/// and is no other's. Releases are taken in order of invocation, so that what one may have, each later one may have as well, and whichever
-/// is chosen, all get one if they can.
+/// Pairs each release with the latest unassigned acquisition that completed before its invocation. Releases are
+/// processed by invocation, so every later release has all the choices of an earlier one, and this greedy assignment
+/// succeeds if any does.
 fn acquisitions<C>(intervals: &[Interval<C>], roles: &[Role<'_>], is_held: bool) -> Option<Vec<(u32, u32)>> {
-    // (time, is a completed acquisition, position): at one instant the release comes first, for it must not have that acquisition.
+    // (time, is an acquisition, position). At a tie the release comes first, because it must not match that
+    // acquisition.
     let mut ends: Vec<(u64, bool, u32)> = Vec::new();
     for (position, role) in (0..).zip(roles) {
         let interval = &intervals[position as usize];
@@ -95,10 +96,10 @@ fn acquisitions<C>(intervals: &[Interval<C>], roles: &[Role<'_>], is_held: bool)
         }
     }
     ends.sort();
-    // By permits and client.
+    // Unassigned acquisitions, by permits and client.
     let mut free: FxHashMap<(u64, Option<&Value>), Vec<u32>> = FxHashMap::default();
     if is_held {
-        free.insert((1, None), vec![AT_FIRST]);
+        free.insert((1, None), vec![INITIALLY_HELD]);
     }
     let mut found = Vec::new();
     for (_, _, position) in ends {

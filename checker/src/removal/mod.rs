@@ -1,9 +1,9 @@
-//! [`Removal`]: which operations may be left out of a history without making a violation where there was none.
+//! Determines which operations can be dropped from a history without creating a violation.
 //!
-//! A part of a history that cannot be linearized says nothing about the whole: leave out a write, and the reads of its value become
-//! a violation. So a minimal counterexample (`minimal.rs`) may leave out only such sets of operations of which it is
-//! known: *if the history is linearizable, then so is it without them.* Read backwards: if it is not linearizable without them,
-//! then it is not with them.
+//! An arbitrary non-linearizable subset proves nothing about the whole history: drop a write, and the reads of its
+//! value become violations. So minimization (`minimal.rs`) drops only sets of operations with this property: *if the
+//! history is linearizable, it is still linearizable without them.* By contraposition, a violation in the rest is a
+//! violation of the whole.
 
 mod growing;
 mod locks;
@@ -17,28 +17,28 @@ use crate::class::{Class, Role};
 use crate::linearizable::Interval;
 use crate::model::Model;
 
-/// Which operations of a history may be left out, and what must go with them. By position.
+/// The operations that can be dropped from a history, and their dependencies, by position.
 ///
-/// The statement: let U be a set of removable operations such that, for every pair (a, b) of `bonds`, U has b if it has a. If the
-/// history is linearizable, then so is it without U.
+/// Guarantee: let U be a set of removable operations that contains b whenever it contains a, for every bond (a, b). If
+/// the history is linearizable, it is still linearizable without U.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removal {
-    /// Whether an operation may be left out at all.
+    /// Whether each operation can be dropped at all.
     pub removable: Vec<bool>,
-    /// Pairs (a, b): where a is left out, b must be.
+    /// Pairs (a, b): dropping a requires dropping b.
     pub bonds: Vec<(u32, u32)>,
 }
 
-/// With more bonds than this, times the number of operations, none are said.
+/// Maximum number of bonds per operation. Beyond that, only pure calls are removable.
 const BONDS_PER_OPERATION: usize = 64;
-/// And with more than this: they are held in memory.
+/// Maximum total number of bonds, to bound memory.
 const BONDS_LIMIT: usize = 1 << 21;
 
 impl Removal {
-    /// What follows from the model's class and the roles of the calls.
+    /// Derives the rules from the model's class and the roles of the calls.
     ///
-    /// Where it has none, or too little is known: each pure call by itself, and nothing else. That is sound for every model: in a
-    /// linearization take away a call that leaves the state as it is in every state; all others find the states that they found before.
+    /// If these give no rules, exactly the pure calls are removable, each by itself. That is sound for every model:
+    /// dropping a pure call from a linearization leaves every other call in the same state.
     pub fn of<M: Model>(model: &M, intervals: &[Interval<M::Call>]) -> Removal {
         let roles: Option<Vec<Role<'_>>> =
             intervals.iter().map(|interval| model.role(&interval.call)).collect();
@@ -50,7 +50,7 @@ impl Removal {
     }
 }
 
-/// What follows from the class and the roles; `None` if too little is known, or there are too many bonds.
+/// Returns `None` if the class has no rules, or they give too many bonds.
 fn of_class<C>(class: &Class, intervals: &[Interval<C>], roles: &[Role<'_>]) -> Option<Removal> {
     let limit = limit(intervals.len());
     match class {
@@ -69,21 +69,20 @@ fn limit(operations: usize) -> usize {
     (BONDS_PER_OPERATION * operations.max(64)).min(BONDS_LIMIT)
 }
 
-/// Containers: queue, stack, bag and priority queue; and sets whose operations have too many bonds for [`sets`].
+/// Rules for queues, stacks, bags and priority queues, and for sets with too many bonds for [`sets`].
 ///
-/// All operations on a value go together: what inserts it, removes it, looks for it, and a listing of members that has it. Take
-/// all those of a value v out of a linearization. Every state loses its v's and nothing else. A queue's first, a stack's last
-/// and a priority queue's least value that is not v remain so; nothing was in what was empty; whether
-/// another value is in a set, and which members it has if v was not among them, remain the same. `Empty`, `Contains` and
-/// `Members` change nothing and may go alone. A crashed removal of which nobody knows what came out has to stay; if it took v, it now
-/// never happened.
+/// All operations on a value v are dropped together: its insertions, removals and membership tests, and the whole-set
+/// reads that contain it. Every state of a linearization then loses its copies of v and nothing else. A first, last or
+/// least element other than v remains so, an empty container stays empty, and observations of other values are
+/// unaffected. `Empty`, `Contains` and `Members` are pure, and can be dropped alone. A crashed removal with an unknown
+/// result must stay; if it took v, it now does not take effect.
 fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
-    // The last operation on a value that changes something: those on one value are bound in a circle.
-    let mut circles: FxHashMap<&Value, (u32, u32)> = FxHashMap::default();
+    // The first and last change of each value. All changes of a value are bonded in a ring.
+    let mut rings: FxHashMap<&Value, (u32, u32)> = FxHashMap::default();
     let mut bonds = Vec::new();
     for (position, role) in (0..).zip(roles) {
         if let Role::Insert(value) | Role::Remove(value) = *role {
-            let (_, last) = circles.entry(value).or_insert((position, position));
+            let (_, last) = rings.entry(value).or_insert((position, position));
             if *last != position {
                 bonds.push((*last, position));
                 *last = position;
@@ -92,13 +91,13 @@ fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
     }
     for (position, role) in (0..).zip(roles) {
         let mut with = |value: &Value| {
-            if let Some(&(first, _)) = circles.get(value) {
+            if let Some(&(first, _)) = rings.get(value) {
                 bonds.push((first, position));
             }
         };
         match *role {
             Role::Insert(value) | Role::Remove(value) => {
-                if let Some(&(first, last)) = circles.get(value)
+                if let Some(&(first, last)) = rings.get(value)
                     && position == last
                     && first != last
                 {
@@ -115,22 +114,20 @@ fn of_container(roles: &[Role<'_>]) -> Option<Removal> {
     Some(Removal { removable, bonds })
 }
 
-/// Registers, with values written as often as they may be.
+/// Rules for registers, whose values need not be unique.
 ///
-/// A read, an observation of inequality and a compare-and-set of a value to itself may go alone. An operation w that writes v
-/// (plainly or by compare-and-set) may go with every operation that can be *just behind* it, with no other writing one between,
-/// and that observes v (a read of it, a compare-and-set that expects it) or is an observation of inequality.
+/// Reads, failed comparisons and compare-and-sets of a value to itself can be dropped alone. An operation w that writes
+/// v is dropped together with every operation that can *directly follow* it, with no write in between, and that
+/// observes v or is a failed comparison. An operation can directly follow w unless it completed before w was invoked,
+/// or a completed write lies entirely between the two.
 ///
-/// So that what is left can be believed, an observation of v also keeps the write of v from which it seems to be: the last one invoked before
-/// it completed. (A stale read would else stand there alone, of a value that nobody wrote.)
+/// For readability, an observation of v also keeps its likely source: the last write of v invoked before it completed.
+/// Otherwise a stale read would look like a read of an unwritten value.
 ///
-/// What is just behind w, is not completed before w is invoked; and there is no w' that writes and completed, was invoked after w
-/// completed, and completed before it was invoked: that one would be between.
-///
-/// **Why it is sound.** Take a set U that is closed under these bonds out of a linearization. Let o be an operation that stays, and w the last writing one before
-/// it in the linearization. If w stays, o finds what it found: what a writing operation leaves does not depend on what was there. If
-/// there is none, o finds the initial value as before. If w is in U, then o is just behind it, and so is none of those that observe: it is a plain write, which is
-/// legal anywhere.
+/// **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining operation,
+/// and w the last write before it in the original. If w remains, o finds the same value, because the value written does
+/// not depend on the previous state. If there is no w, o still finds the initial value. If w is in U, then o directly
+/// follows it and so observes nothing: it is a plain write, which is always legal.
 fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -> Option<Removal> {
     let writes = Writes::of(intervals, roles);
     let mut observers: FxHashMap<&Value, Observers> = FxHashMap::default();
@@ -146,7 +143,7 @@ fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -
             _ => return None,
         }
     }
-    #[expect(clippy::iter_over_hash_type, reason = "each is sorted by itself, in whatever order")]
+    #[expect(clippy::iter_over_hash_type, reason = "each list is sorted independently")]
     for of_value in observers.values_mut() {
         of_value.sort();
     }
@@ -155,7 +152,7 @@ fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -
     for (position, role) in (0..).zip(roles) {
         let Some(value) = written(role) else { continue };
         let interval = &intervals[position as usize];
-        let until = writes.overwritten_ns(interval);
+        let until = writes.overwritten_at(interval);
         let of_value = observers.get(value).into_iter().chain([&unequal]);
         for observer in of_value.flat_map(|observers| observers.between(interval.invoked_at, until)) {
             if observer != position {
@@ -170,7 +167,7 @@ fn of_register<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -
     Some(Removal { removable: vec![true; roles.len()], bonds })
 }
 
-/// Each observation of a value with the write from which it seems to be, as bonds.
+/// Returns the bonds from each observation's likely source to the observation.
 fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> {
     let mut writes: FxHashMap<&Value, Vec<(u64, u32)>> = FxHashMap::default();
     for (position, role) in (0..).zip(roles) {
@@ -178,7 +175,7 @@ fn sources<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Vec<(u32, u32)> 
             writes.entry(value).or_default().push((intervals[position as usize].invoked_at, position));
         }
     }
-    #[expect(clippy::iter_over_hash_type, reason = "each is sorted by itself, in whatever order")]
+    #[expect(clippy::iter_over_hash_type, reason = "each list is sorted independently")]
     for of_value in writes.values_mut() {
         of_value.sort_unstable();
     }
@@ -197,7 +194,7 @@ fn is_append(role: &Role<'_>) -> bool {
     matches!(role, Role::Append(_))
 }
 
-/// The value that a call writes, if it does.
+/// Returns the value that a call writes, if any.
 fn written<'c>(role: &Role<'c>) -> Option<&'c Value> {
     match *role {
         Role::Write(value) => Some(value),
@@ -206,19 +203,19 @@ fn written<'c>(role: &Role<'c>) -> Option<&'c Value> {
     }
 }
 
-/// The completed operations that write.
+/// The completed writes.
 struct Writes {
-    /// Invocation, and the earliest completion of this one and all later ones; in order of invocation.
+    /// Sorted by invocation: the invocation time, and the earliest completion from this write on.
     completed_from: Vec<(u64, u64)>,
 }
 
 impl Writes {
     fn of<C>(intervals: &[Interval<C>], roles: &[Role<'_>]) -> Writes {
         let writes = intervals.iter().zip(roles).filter(|(_, role)| written(role).is_some());
-        Writes::of_these(writes.map(|(interval, _)| interval))
+        Writes::from_intervals(writes.map(|(interval, _)| interval))
     }
 
-    fn of_these<'i, C: 'i>(writes: impl Iterator<Item = &'i Interval<C>>) -> Writes {
+    fn from_intervals<'i, C: 'i>(writes: impl Iterator<Item = &'i Interval<C>>) -> Writes {
         let ends = writes.filter_map(|interval| Some((interval.invoked_at, interval.completed?.at)));
         let mut completed_from: Vec<(u64, u64)> = ends.collect();
         completed_from.sort_unstable();
@@ -230,22 +227,23 @@ impl Writes {
         Writes { completed_from }
     }
 
-    /// What is invoked after this moment has another write between it and `interval`.
-    fn overwritten_ns<C>(&self, interval: &Interval<C>) -> u64 {
+    /// Returns the time by which `interval` is certainly overwritten: an operation invoked later has a write between
+    /// them.
+    fn overwritten_at<C>(&self, interval: &Interval<C>) -> u64 {
         let Some(completed) = interval.completed else { return u64::MAX };
         let later = self.completed_from.partition_point(|&(invoked, _)| invoked <= completed.at);
         self.completed_from.get(later).map_or(u64::MAX, |&(_, earliest)| earliest)
     }
 }
 
-/// Operations that observe something.
+/// An interval index of observing operations.
 #[derive(Default)]
 struct Observers {
-    /// Invocation, completion and position of those that completed; in order of invocation.
+    /// (invocation, completion, position) of the completed ones, sorted.
     completed: Vec<(u64, u64, u32)>,
-    /// The latest completion up to and with each.
+    /// Prefix maxima of their completions.
     completed_by: Vec<u64>,
-    /// Invocation and position of the others, in the same order.
+    /// (invocation, position) of the incomplete ones, sorted.
     open: Vec<(u64, u32)>,
 }
 
@@ -271,13 +269,13 @@ impl Observers {
             .collect();
     }
 
-    /// Those that completed not before `from_ns` and were invoked not after `until`.
-    fn between(&self, from_ns: u64, until: u64) -> impl Iterator<Item = u32> {
-        let first = self.completed_by.partition_point(|&latest| latest < from_ns);
+    /// Returns the observers that overlap `[from, until]`.
+    fn between(&self, from: u64, until: u64) -> impl Iterator<Item = u32> {
+        let first = self.completed_by.partition_point(|&latest| latest < from);
         let completed = self.completed[first..]
             .iter()
             .take_while(move |&&(invoked, ..)| invoked <= until)
-            .filter(move |&&(_, completed, _)| completed >= from_ns)
+            .filter(move |&&(_, completed, _)| completed >= from)
             .map(|&(_, _, position)| position);
         let open = self.open.iter().take_while(move |&&(invoked, _)| invoked <= until);
         completed.chain(open.map(|&(_, position)| position))

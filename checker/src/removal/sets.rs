@@ -1,25 +1,25 @@
-//! What may be left out of the history of a set: single additions and removals of a value.
+//! Removal rules for sets: single additions and removals of a value.
 //!
-//! An observation may go alone. What changes whether a value is in the set may go together with what depends on it:
+//! An observation can be dropped alone. A change is dropped together with its dependents:
 //!
-//! - an addition with every observation that found the value and may come directly behind it, with no other change of that value
+//! - an addition, with every observation that found the value and can follow it with no other change of that value in
 //!   between;
-//! - a removal with every addition of the value that may come before it, with no other removal between: what it undid.
+//! - a removal, with every addition of the value that can precede it with no other removal in between.
 //!
-//! One operation may come behind another with nothing between, unless it completed before the other was invoked, or something between
-//! them was invoked after the other completed, and completed before it was invoked.
+//! An operation b can follow a with nothing in between unless b completed before a was invoked, or such an operation
+//! lies entirely between them.
 //!
-//! **Why it is sound.** Take a set U that is closed under these bonds out of a linearization. Let o be an observation that stays, and consider
-//! the last change of its value before it.
+//! **Soundness.** Drop a set U that is closed under these bonds from a linearization. Let o be a remaining observation,
+//! and consider the last change of its value before it.
 //!
-//! - *o found the value:* then there is one, and it is an addition. It stays, since o may come directly behind it and would else be in U.
-//!   So o finds the value.
-//! - *o did not find it:* suppose that it does now. Then some addition a stays, and all changes between a and o are in U. The last of them is a removal,
-//!   since o did not find the value. The first removal among them may come behind a with no other between; so a is in U, too. That is
-//!   a contradiction.
+//! - *o found the value.* That change is an addition, and it remains, because otherwise o would be in U. So o still
+//!   finds the value.
+//! - *o did not find it.* Suppose that it now does. Then some addition a remains, and all changes between a and o are
+//!   in U. The last of them is a removal. The first removal among them follows a with no other in between, so a is in
+//!   U: a contradiction.
 //!
-//! So that what is left can be believed, an observation that found a value, or looked for it, also keeps the addition that it is about: the
-//! last one invoked before it completed. More bonds make nothing unsound.
+//! For readability, an observation that found or tested a value also keeps the last addition of it invoked before the
+//! observation completed. Extra bonds never affect soundness.
 
 use labrys_history::Value;
 use rustc_hash::FxHashMap;
@@ -28,16 +28,16 @@ use super::{Observers, Removal, Writes};
 use crate::class::Role;
 use crate::linearizable::Interval;
 
-/// The operations on a value, by position.
+/// Positions of the operations on one value.
 #[derive(Default)]
 struct OnValue {
     adds: Vec<u32>,
     removes: Vec<u32>,
-    /// Those that found it, or looked for it; and whether they found it.
+    /// The operations that found or tested it, and whether they found it.
     observers: Vec<(u32, bool)>,
 }
 
-/// The values, in the order in which they are met.
+/// The values in order of first occurrence.
 #[derive(Default)]
 struct Values<'c> {
     numbers: FxHashMap<&'c Value, usize>,
@@ -55,8 +55,8 @@ impl<'c> Values<'c> {
     }
 }
 
-/// What may be left out, by roles; `None` if there are more than `limit` bonds. O(n log n + bonds), where a reader of the whole set counts once
-/// for each value that it found.
+/// Returns `None` if there are more than `limit` bonds. O(n log n + bonds), where a whole-set read counts once for each
+/// element.
 pub(super) fn of_set<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: usize) -> Option<Removal> {
     let mut values = Values::default();
     for (position, role) in (0..).zip(roles) {
@@ -78,7 +78,7 @@ pub(super) fn of_set<C>(intervals: &[Interval<C>], roles: &[Role<'_>], limit: us
 }
 
 impl OnValue {
-    /// `None` if there are more than `limit` then.
+    /// Returns `None` if the total exceeds `limit`.
     fn add_bonds<C>(
         &self,
         intervals: &[Interval<C>],
@@ -89,13 +89,13 @@ impl OnValue {
         let found = self.observers.iter().filter(|(_, is_found)| *is_found);
         let found = sorted(intervals, found.map(|&(position, _)| position));
         let removes = sorted(intervals, self.removes.iter().copied());
-        let changes = Writes::of_these(self.adds.iter().chain(&self.removes).map(interval));
-        let removals = Writes::of_these(self.removes.iter().map(interval));
+        let changes = Writes::from_intervals(self.adds.iter().chain(&self.removes).map(interval));
+        let removals = Writes::from_intervals(self.removes.iter().map(interval));
         for &add in &self.adds {
             let added = interval(&add);
-            let behind = found.between(added.invoked_at, changes.overwritten_ns(added));
+            let behind = found.between(added.invoked_at, changes.overwritten_at(added));
             bonds.extend(behind.map(|observer| (add, observer)));
-            let undoing = removes.between(added.invoked_at, removals.overwritten_ns(added));
+            let undoing = removes.between(added.invoked_at, removals.overwritten_at(added));
             bonds.extend(undoing.map(|remove| (remove, add)));
             if bonds.len() > limit {
                 return None;

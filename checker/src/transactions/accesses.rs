@@ -1,9 +1,9 @@
-//! [`Accesses`]: which operation read what which other one had written, as dense numbers.
+//! The reads-from relation of a history, over dense IDs.
 //!
-//! Each value is written once under a key, so a read names the operation that wrote what it returned. An operation is a transaction, or a single
-//! read or write. Of an operation whose outcome is unknown, only what others read of it counts.
+//! Each value is written once per key, so a read identifies its writer. An operation is a transaction or a single read
+//! or write. An indeterminate operation counts only if another one read from it.
 //!
-//! A read of a register shows one write. A read of a list shows all appends up to the last one that it has, and their order.
+//! A register read shows one write. A list read shows all appends up to its last element, and their order.
 
 use super::history::{INITIAL, NONE};
 
@@ -11,20 +11,20 @@ use super::history::{INITIAL, NONE};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Read {
     pub key: u32,
-    /// The operation that wrote what was read, or the last element of it; [`INITIAL`]: it was there before the first one.
+    /// The writer of the value, or of its last element; [`INITIAL`] for the initial value.
     pub writer: u32,
 }
 
-/// What the operations of a history read and wrote.
+/// The reads and writes of all operations.
 #[derive(Debug, Default)]
 pub(super) struct Accesses {
-    /// By session, its operations whose outcome is known, in their order.
+    /// Each session's operations with a known outcome, in order.
     pub sessions: Vec<Vec<u32>>,
-    /// By operation, the last one before it in its session whose outcome is known, or [`NONE`].
+    /// For each operation, the previous one in its session with a known outcome, or [`NONE`].
     pub previous: Vec<u32>,
-    /// Pairs of operations of which the first ended before the second began, without those that follow from others; none if real time does not count.
+    /// The transitive reduction of real-time order. Empty if real time does not count.
     pub in_real_time: Vec<(u32, u32)>,
-    /// By operation, its session, and whether its outcome is known.
+    /// For each operation, its session and whether its outcome is known.
     session: Vec<(u32, bool)>,
     /// The last operation of each session if its outcome is unknown.
     unfinished: Vec<Option<u32>>,
@@ -32,21 +32,21 @@ pub(super) struct Accesses {
     pub keys: usize,
     reads: Vec<Read>,
     writes: Vec<u32>,
-    /// By operation, where its reads and its writes end.
+    /// For each operation, the end of its range in `reads` and in `writes`.
     ends: Vec<(u32, u32)>,
-    /// If keys hold lists, the operations that appended to each, in their order, behind an [`INITIAL`] for each key.
+    /// For list histories: for each key, [`INITIAL`] followed by its appenders in version order.
     pub lists: Vec<u32>,
-    /// By write, its place in `lists`; [`NONE`], which is behind all others, if no read shows it.
+    /// For each write, its index in `lists`; [`NONE`], which sorts last, if no read shows it.
     places: Vec<u32>,
 }
 
 impl Accesses {
-    /// No operations yet.
+    /// Creates an empty relation.
     pub fn new(sessions: usize, keys: usize) -> Accesses {
         Accesses { sessions: vec![Vec::new(); sessions], unfinished: vec![None; sessions], keys, ..Accesses::default() }
     }
 
-    /// Adds the next operation, in order of invocation, with what it read from others and the keys that it wrote.
+    /// Adds the next operation in order of invocation, with its external reads and the keys that it wrote.
     pub fn push(&mut self, session: u32, is_known: bool, reads: &[Read], writes: &[u32]) {
         let operation = self.number();
         let of_session = &mut self.sessions[session as usize];
@@ -61,7 +61,7 @@ impl Accesses {
         self.ends.push((self.reads.len() as u32, self.writes.len() as u32));
     }
 
-    /// Says that keys hold lists: by key, the operations that appended to it, in the order that reads show.
+    /// Marks the keys as lists. `lists` yields the appenders of each key in version order.
     pub fn set_lists<'l>(&mut self, lists: impl Iterator<Item = &'l [u32]>) {
         self.places = vec![NONE; self.writes.len()];
         for (key, writers) in (0..).zip(lists) {
@@ -75,22 +75,21 @@ impl Accesses {
         }
     }
 
-    /// The number of writes.
     pub fn number_of_writes(&self) -> usize {
         self.writes.len()
     }
 
-    /// The keys that an operation wrote, each with the position of the write among all writes.
+    /// Returns the ID and key of each write of an operation.
     pub fn numbered_writes(&self, operation: u32) -> impl Iterator<Item = (usize, u32)> {
         (self.start(operation).1 as usize..).zip(self.writes(operation).iter().copied())
     }
 
-    /// The position of a write among all writes.
+    /// Returns the ID of an operation's write to `key`.
     pub fn write(&self, operation: u32, key: u32) -> Option<usize> {
         self.numbered_writes(operation).find(|(_, written)| *written == key).map(|(position, _)| position)
     }
 
-    /// If keys hold lists, the place of what an operation appended to one.
+    /// Returns the index in `lists` of an operation's append to `key`; `None` for registers.
     pub fn place(&self, operation: u32, key: u32) -> Option<u32> {
         if self.lists.is_empty() || operation == INITIAL {
             return None;
@@ -98,7 +97,7 @@ impl Accesses {
         self.write(operation, key).map(|write| self.places[write])
     }
 
-    /// The operations whose effects a read shows.
+    /// Returns the operations whose effects a read shows.
     pub fn shown<'a>(&'a self, read: &'a Read) -> &'a [u32] {
         if read.writer == INITIAL {
             return &[];
@@ -111,13 +110,14 @@ impl Accesses {
         &lists[start..]
     }
 
-    /// The number of operations.
+    /// Returns the number of operations.
     pub fn number(&self) -> u32 {
         self.ends.len() as u32
     }
 
-    /// The session of an operation, if that says its place among the others: one of unknown outcome may take effect after the next ones, and has a
-    /// number of its own. So has each if lists say it.
+    /// Returns an ID shared by operations whose writes are ordered by their session. An indeterminate operation may
+    /// take effect after its successors, so it gets an ID of its own. So does every operation on lists, whose order
+    /// comes from the reads.
     pub fn chain(&self, operation: u32) -> u32 {
         match self.session[operation as usize] {
             (session, true) if self.lists.is_empty() => session,
@@ -135,12 +135,12 @@ impl Accesses {
         self.sessions[session as usize].iter().copied().chain(self.unfinished[session as usize])
     }
 
-    /// Whether the outcome of an operation is known.
+    /// Returns whether the outcome of an operation is known.
     pub fn is_known(&self, operation: u32) -> bool {
         self.session[operation as usize].1
     }
 
-    /// The same with two operations in place of each: one that reads, and then one that writes.
+    /// Splits each operation i into 2i, which reads, and 2i + 1, which writes.
     pub fn split(&self) -> Accesses {
         let mut split = Accesses::new(self.sessions.len(), self.keys);
         for operation in 0..self.number() {
@@ -149,7 +149,7 @@ impl Accesses {
             split.push(session, is_known, reads, &[]);
             split.push(session, is_known, &[], self.writes(operation));
         }
-        // Who wrote what was read is the second one.
+        // Reads are from the second half.
         for read in split.reads.iter_mut().filter(|read| read.writer != INITIAL) {
             read.writer = 2 * read.writer + 1;
         }
@@ -158,17 +158,18 @@ impl Accesses {
         split
     }
 
-    /// The first of the two operations in place of this one. If its outcome is unknown, only the second one takes place.
+    /// Returns the first operation that takes place when this one is [split](Self::split). If it is indeterminate, that
+    /// is the second half.
     pub fn first_of(&self, operation: u32) -> u32 {
         2 * operation + u32::from(!self.is_known(operation))
     }
 
-    /// What an operation read.
+    /// Returns the external reads of an operation.
     pub fn reads(&self, operation: u32) -> &[Read] {
         &self.reads[self.start(operation).0 as usize..self.ends[operation as usize].0 as usize]
     }
 
-    /// The keys that an operation wrote.
+    /// Returns the keys that an operation wrote.
     pub fn writes(&self, operation: u32) -> &[u32] {
         &self.writes[self.start(operation).1 as usize..self.ends[operation as usize].1 as usize]
     }
@@ -177,7 +178,7 @@ impl Accesses {
         operation.checked_sub(1).map_or((0, 0), |before| self.ends[before as usize])
     }
 
-    /// Whether any operation read what another one wrote.
+    /// Returns whether any operation read from another one.
     pub fn are_related(&self) -> bool {
         self.reads.iter().any(|read| read.writer != INITIAL)
     }

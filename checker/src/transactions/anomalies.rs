@@ -1,79 +1,79 @@
-//! The anomalies by name, and the weakest levels that each violates. The names are Elle's.
+//! The anomalies, with Elle's names, and the weakest levels that each violates.
 //!
-//! Most are from Adya 1999 and from Adya, Liskov and O'Neil 2000. What an observed list or a unique value shows in addition is from Kingsbury and
-//! Alvaro 2020. A cycle that needs the order of a process or of real time has a name that ends in `-process` or `-realtime`.
+//! Most come from Adya 1999 and Adya, Liskov and O'Neil 2000. Those that rely on lists or unique values come from
+//! Kingsbury and Alvaro 2020. A cycle that needs process or real-time edges has the suffix `-process` or `-realtime`.
 
 use std::fmt;
 
 use super::consistency::{ADYA, ADYA_2000, BAILIS, CERONE, DAUDJEE, ELLE, Levels, Source};
 
-/// What no execution at some isolation level has; the worst first.
+/// An anomaly, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Anomaly {
-    /// A read returned what no transaction wrote.
+    /// A read returned a value that no transaction wrote.
     GarbageRead,
-    /// A list has an element twice that was appended once.
+    /// A list contains an element twice.
     DuplicateElements,
-    /// The values of a key have no order: each comes before the other. Or a list contradicts the order in which a transaction appended to it.
+    /// The version order of a key is cyclic, or a list contradicts the order of one transaction's appends.
     CyclicVersions,
-    /// Of two lists that were read from a key neither begins with the other.
+    /// Of two lists read from a key, neither is a prefix of the other.
     IncompatibleOrder,
-    /// A transaction read what a failed one wrote.
+    /// Aborted read: a transaction read from a failed one.
     G1a,
-    /// A transaction read a value that another one replaced before it ended.
+    /// Intermediate read: a transaction read a value that its writer later overwrote.
     G1b,
-    /// A transaction that succeeded appended to what a failed one had written.
+    /// A committed transaction appended after an element of a failed one.
     DirtyUpdate,
-    /// A transaction read what it wrote later.
+    /// A transaction read its own later write.
     FutureRead,
-    /// A read does not agree with what its own transaction had read or written before.
+    /// A read is inconsistent with its own transaction's earlier reads or writes.
     Internal,
-    /// Several transactions read the same value of a key, and each replaced it.
+    /// Several transactions read the same version of a key, and each overwrote it.
     LostUpdate,
-    /// Each transaction comes before the next one, and the last before the first.
+    /// A dependency cycle.
     Cycle(Shape, Order),
 }
 
-/// The dependencies on a cycle, the worst first.
+/// The class of a cycle by its dependencies, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Shape {
-    /// Only writes over writes.
+    /// Write cycle: only write-write edges.
     G0,
-    /// Also reads of what was written, or a transaction of which only a read says that it committed.
+    /// Cyclic information flow: also write-read edges, or write-write edges from indeterminate transactions.
     G1c,
-    /// Also one read of what was replaced later: an anti-dependency.
+    /// Exactly one anti-dependency.
     GSingle,
-    /// Several anti-dependencies, no two of them one after the other.
+    /// Several anti-dependencies, no two adjacent.
     GNonadjacent,
     /// Several anti-dependencies.
     G2,
 }
 
 impl Shape {
-    /// All shapes, the worst first.
+    /// All shapes, most severe first.
     pub(super) const ALL: [Shape; 5] =
         [Shape::G0, Shape::G1c, Shape::GSingle, Shape::GNonadjacent, Shape::G2];
 }
 
-/// The order that a cycle needs besides its dependencies.
+/// The edges that a cycle needs in addition to data dependencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Order {
     /// None.
     Data,
-    /// The order in which a process executed its transactions.
+    /// Process order.
     Process,
-    /// Real time: a transaction ended before another one began.
+    /// Real-time order.
     Realtime,
 }
 
 impl Anomaly {
-    /// The weakest levels that it violates, each with the source that says so.
+    /// Returns the weakest levels that the anomaly violates, each with its source.
     #[must_use]
     pub fn violates(self) -> &'static [(&'static str, Source)] {
         use Order::{Data, Process, Realtime};
         use Shape::{G0, G1c, G2, GNonadjacent, GSingle};
         match self {
-            // A history in the sense of Adya has each version once, written by one transaction, and in one order.
+            // In Adya's histories, each version has one writer and one place in the version order.
             Anomaly::GarbageRead | Anomaly::DuplicateElements | Anomaly::CyclicVersions => {
                 &[("read-uncommitted", ELLE)]
             }
@@ -103,7 +103,7 @@ impl Anomaly {
         }
     }
 
-    /// All levels that it violates.
+    /// Returns all levels that the anomaly violates.
     #[must_use]
     pub fn violated(self) -> Levels {
         Levels::violated(self.violates())
@@ -130,7 +130,7 @@ impl fmt::Display for Anomaly {
 }
 
 impl fmt::Display for Shape {
-    /// All anti-dependencies are on keys that were read by name, and not by a predicate: hence `-item`.
+    /// All anti-dependencies are on items rather than predicates, hence `-item`.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Shape::G0 => "G0",

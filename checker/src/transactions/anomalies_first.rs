@@ -1,7 +1,7 @@
-//! [`AnomaliesFirst`]: transactions on registers, strictly serializable or not.
+//! Checks strict serializability of register transactions, with anomaly detection as a fast path.
 //!
-//! [`Isolation`] needs values that are written only once. Then it takes far less time than a search for an order of all transactions
-//! ([`crate::Linearizable`] with transactions as operations), and anomalies are easier to understand. The search decides the rest.
+//! [`Isolation`] requires unique writes, but it is much faster than a linearizability search over whole transactions
+//! ([`crate::Linearizable`]), and its anomalies are easier to read. The search handles the remaining cases.
 
 use labrys_history::{History, Value};
 
@@ -10,15 +10,15 @@ use crate::check::{CheckError, Checker, Context};
 use crate::linearizable::Initial;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// Looks for anomalies, and searches only if that decides nothing.
+/// Looks for anomalies, and searches only if that is inconclusive.
 pub struct AnomaliesFirst {
-    /// None, if nothing is known of what the keys held.
+    /// `None` if the initial state is unknown.
     isolation: Option<Isolation>,
     search: Box<dyn Checker>,
 }
 
 impl AnomaliesFirst {
-    /// `search` after a look for anomalies. `initial` is what the keys held before the first transaction.
+    /// Wraps `search`. `initial` is the initial state of the keys.
     #[must_use]
     pub fn new(initial: Initial, search: Box<dyn Checker>) -> AnomaliesFirst {
         let initial = match initial {
@@ -30,11 +30,11 @@ impl AnomaliesFirst {
         AnomaliesFirst { isolation: is_known.then_some(isolation), search }
     }
 
-    /// A verdict that no search can change, within half of the time.
+    /// Returns a verdict that the search could not change, using at most half of the time limit.
     fn decide(&self, history: &History, context: &Context<'_>) -> Option<CheckVerdict> {
         let mut context = *context;
         context.budget.time = context.budget.time.map(|(clock, limit)| (clock, limit / 2));
-        // An error only says that these are not transactions on registers whose values are written once.
+        // An error only means that these are not register transactions with unique writes.
         let verdict = self.isolation.as_ref()?.check(history, &context).ok()?;
         let is_certain = match verdict.validity {
             Validity::Valid => !context.linearization,
@@ -57,13 +57,13 @@ impl Checker for AnomaliesFirst {
             Some(verdict) if is_explained(&verdict) => return Ok(verdict),
             decided => decided,
         };
-        // If it finishes, it shows which operations are wrong.
+        // If the search finishes, it identifies the offending operations.
         let searched = self.search.check(history, context)?;
         Ok(decided.filter(|_| searched.validity == Validity::Unknown).unwrap_or(searched))
     }
 }
 
-/// Whether other initial values may explain an anomaly: a read of what no transaction wrote may show one.
+/// Returns whether there is a garbage read, which another initial state might explain.
 fn has_garbage(verdict: &CheckVerdict) -> bool {
     let garbage = Anomaly::GarbageRead.to_string();
     verdict.statistics.get("anomalies").is_none_or(|found| found.get(&garbage).is_some())

@@ -1,7 +1,7 @@
-//! Isolation levels as data: which level includes which, with the source of each statement. The names are Elle's.
+//! The lattice of isolation levels, with Elle's names and a source for each implication.
 //!
-//! A level includes another one if every history that satisfies the first satisfies the second. So an anomaly that violates a level violates
-//! all levels that include it. The sources:
+//! A level *includes* another if every history that satisfies the first satisfies the second. An anomaly that violates
+//! a level therefore violates all levels that include it. Sources:
 //!
 //! - Adya 1999: "Weak consistency: a generalized theory and optimistic implementations for distributed transactions", PhD thesis, MIT.
 //! - Adya, Liskov and O'Neil 2000: "Generalized isolation level definitions", ICDE.
@@ -16,7 +16,7 @@ use std::sync::LazyLock;
 
 use crate::verdict::Evidence;
 
-/// The publication that a statement is from.
+/// A citation.
 pub type Source = &'static str;
 
 pub(super) const ADYA: Source = "Adya 1999";
@@ -30,9 +30,9 @@ pub(super) const ELLE: Source = "Kingsbury and Alvaro 2020";
 /// A row of the table of levels.
 #[derive(Debug)]
 pub struct LevelRow {
-    /// The name.
+    /// The level's name.
     pub name: &'static str,
-    /// The levels that it includes directly, each with the source that says so.
+    /// The levels that it includes directly, each with its source.
     pub includes: &'static [(&'static str, Source)],
 }
 
@@ -40,7 +40,7 @@ const fn row(name: &'static str, includes: &'static [(&'static str, Source)]) ->
     LevelRow { name, includes }
 }
 
-/// All levels. Each stands behind those that it includes.
+/// All levels, weaker ones first.
 pub static LEVELS: [LevelRow; 28] = [
     row("read-uncommitted", &[]),
     row("read-committed", &[("read-uncommitted", ADYA_2000)]),
@@ -102,18 +102,18 @@ pub static LEVELS: [LevelRow; 28] = [
     ),
 ];
 
-/// Second names that people use, and the ones of the table.
-const ALSO_CALLED: [(&str, &str); 3] = [
+/// Common aliases, and the names that they stand for.
+const ALIASES: [(&str, &str); 3] = [
     ("strong-serializable", "strict-serializable"),
     ("causal", "strong-session-causal"),
     ("si", "snapshot-isolation"),
 ];
 
-/// By level: itself and all that it includes, directly or not.
+/// The reflexive transitive closure of [`LevelRow::includes`], indexed by level.
 static INCLUDED: LazyLock<Vec<Levels>> = LazyLock::new(|| {
     let mut included: Vec<Levels> = Vec::with_capacity(LEVELS.len());
     for (level, row) in Level::all().zip(&LEVELS) {
-        let of_row = row.includes.iter().map(|(name, _)| included[Level::of_table(name).position()]);
+        let of_row = row.includes.iter().map(|(name, _)| included[Level::expect_named(name).position()]);
         let all = of_row.fold(Levels::of([level]), Levels::union);
         included.push(all);
     }
@@ -127,7 +127,7 @@ pub struct Level(u8);
 impl Default for Level {
     /// Strict serializability, as in Elle.
     fn default() -> Level {
-        Level::of_table("strict-serializable")
+        Level::expect_named("strict-serializable")
     }
 }
 
@@ -138,37 +138,37 @@ impl fmt::Display for Level {
 }
 
 impl Level {
-    /// All levels, in the order of the table.
+    /// Returns all levels in table order.
     pub fn all() -> impl Iterator<Item = Level> {
         (0..LEVELS.len() as u8).map(Level)
     }
 
-    /// The level with this name, if there is one.
+    /// Looks up a level by name or alias.
     #[must_use]
     pub fn named(name: &str) -> Option<Level> {
-        let name = ALSO_CALLED.iter().find(|(also, _)| *also == name).map_or(name, |(_, name)| name);
+        let name = ALIASES.iter().find(|(also, _)| *also == name).map_or(name, |(_, name)| name);
         Level::all().find(|level| level.name() == name)
     }
 
-    /// The level with a name that stands in a table of this crate.
-    pub(super) fn of_table(name: &str) -> Level {
+    /// Looks up a name that is hard-coded in this crate. Panics if it is unknown.
+    pub(super) fn expect_named(name: &str) -> Level {
         Level::named(name).unwrap_or_else(|| unreachable!("{name} is not in the table of levels"))
     }
 
-    /// The name.
+    /// Returns the level's name.
     #[must_use]
     pub fn name(self) -> &'static str {
         LEVELS[self.position()].name
     }
 
-    /// This level and all that it includes.
+    /// Returns this level and all that it includes.
     #[must_use]
     pub fn included(self) -> Levels {
         INCLUDED[self.position()]
     }
 
-    /// Whether `evidence` is against a system that promises this level. Verdicts also have anomalies that only other levels exclude. What violates a
-    /// guarantee for single operations, which is no level, counts at every one.
+    /// Returns whether `evidence` violates this level; verdicts also list anomalies that only other levels forbid. A
+    /// violated session guarantee counts at every level.
     #[must_use]
     pub fn is_violated_by(self, evidence: &Evidence) -> bool {
         let Evidence::Anomaly(anomaly) = evidence else { return true };
@@ -190,53 +190,53 @@ impl Level {
 pub struct Levels(u32);
 
 impl Levels {
-    /// The set of these levels.
+    /// Creates a set of levels.
     pub fn of(levels: impl IntoIterator<Item = Level>) -> Levels {
         Levels(levels.into_iter().fold(0, |bits, level| bits | level.bit()))
     }
 
-    /// The levels of a table of this crate, and all that include one of them.
+    /// Returns the levels named in `table` and all that include one of them.
     pub(super) fn violated(table: &[(&str, Source)]) -> Levels {
-        Levels::of(table.iter().map(|(name, _)| Level::of_table(name))).with_stronger()
+        Levels::of(table.iter().map(|(name, _)| Level::expect_named(name))).with_stronger()
     }
 
-    /// Whether `level` is one of them.
+    /// Returns whether the set contains `level`.
     #[must_use]
     pub fn contains(self, level: Level) -> bool {
         self.0 & level.bit() != 0
     }
 
-    /// Whether there is none.
+    /// Returns whether the set is empty.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// Those of both sets together.
+    /// Returns the union of two sets.
     #[must_use]
     pub fn union(self, other: Levels) -> Levels {
         Levels(self.0 | other.0)
     }
 
-    /// Those that are not in `other`.
+    /// Returns the levels that are not in `other`.
     #[must_use]
     pub fn without(self, other: Levels) -> Levels {
         Levels(self.0 & !other.0)
     }
 
-    /// These and all levels that include one of them.
+    /// Returns these levels and all that include one of them.
     #[must_use]
     pub fn with_stronger(self) -> Levels {
         Levels::of(Level::all().filter(|level| level.included().0 & self.0 != 0))
     }
 
-    /// Those that include no other one of them.
+    /// Returns the minimal elements.
     #[must_use]
     pub fn weakest(self) -> Levels {
         Levels::of(self.iter().filter(|level| level.included().0 & self.0 == level.bit()))
     }
 
-    /// Those that no other one of them includes.
+    /// Returns the maximal elements.
     #[must_use]
     pub fn strongest(self) -> Levels {
         let is_included =
@@ -244,12 +244,12 @@ impl Levels {
         Levels::of(self.iter().filter(|level| !is_included(*level)))
     }
 
-    /// The levels, in the order of the table.
+    /// Iterates in table order.
     pub fn iter(self) -> impl Iterator<Item = Level> {
         Level::all().filter(move |level| self.contains(*level))
     }
 
-    /// The names, in the order of the table.
+    /// Returns the names in table order.
     #[must_use]
     pub fn names(self) -> Vec<&'static str> {
         self.iter().map(Level::name).collect()
@@ -261,17 +261,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_level_stands_behind_those_that_it_includes() {
+    fn levels_are_listed_after_those_they_include() {
         for (position, row) in LEVELS.iter().enumerate() {
             for (name, _) in row.includes {
-                assert!(Level::of_table(name).position() < position, "{} includes {name}", row.name);
+                assert!(Level::expect_named(name).position() < position, "{} includes {name}", row.name);
             }
         }
-        assert!(ALSO_CALLED.iter().all(|(_, name)| LEVELS.iter().any(|row| row.name == *name)));
+        assert!(ALIASES.iter().all(|(_, name)| LEVELS.iter().any(|row| row.name == *name)));
     }
 
     #[test]
-    fn what_violates_a_level_violates_all_that_include_it() {
+    fn a_violation_extends_to_all_stronger_levels() {
         let violated = Levels::violated(&[("repeatable-read", ADYA)]);
         let stronger =
             ["repeatable-read", "serializable", "strong-session-serializable", "strict-serializable"];

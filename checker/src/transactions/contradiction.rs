@@ -1,7 +1,7 @@
-//! [`Contradiction`]: operations of which each must come before the next one, and the last before the first; and what that means in words.
+//! Finds and explains a cycle among the visibility [`relations`] and the write-order constraints.
 //!
-//! One strongly connected component of the graph of [`relations`] and constraints is looked at. O(nodes + edges) for the question whether there is a
-//! contradiction; then a breadth-first search from some of its writes for a short one.
+//! Detection takes O(nodes + edges). A short cycle is then found by breadth-first search from some writes of one
+//! strongly connected component.
 
 use rustc_hash::FxHashMap;
 
@@ -14,33 +14,33 @@ use super::seen::{Constraint, Kept, operation_of, read_of, relations, write_of};
 use crate::budget::{Exhausted, Meter};
 use crate::verdict::{InvolvedTransaction, IsolationAnomaly};
 
-/// A short contradiction is looked for from so many writes.
+/// Maximum number of writes from which to search for a short cycle.
 const STARTS: usize = 64;
-/// The most operations between two others that are named.
+/// Maximum number of intermediate operations to name.
 const NAMED_BETWEEN: usize = 4;
 
-/// Operations of which each comes before the next one, and the last before the first.
+/// A cycle of operations, each of which must precede the next.
 #[derive(Debug)]
 pub(super) struct Contradiction {
-    /// The operations, each with the reason why it comes before the next one.
+    /// Each operation, with the kind of its edge to the next.
     links: Vec<Link>,
-    /// The constraints that the reasons come from.
+    /// The constraints on the cycle.
     constraints: Vec<Constraint>,
-    /// Whether a shorter one would have been found.
+    /// Whether no shorter cycle exists in its component.
     is_shortest: bool,
 }
 
-/// Whether all sessions see the writes in one order, or each in an order of its own.
+/// Whether all sessions must agree on the order of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Orders {
     One,
     OnePerSession,
 }
 
-/// A contradiction between `constraints`, which are in order of sessions, and what is kept of the order within sessions.
+/// Returns a contradiction between `constraints`, which must be grouped by session, and the guarantees `kept`.
 ///
 /// # Errors
-/// What ran out.
+/// Returns the limit that was reached.
 pub(super) fn find(
     accesses: &Accesses,
     kept: Kept,
@@ -57,7 +57,7 @@ pub(super) fn find(
     if orders == Orders::One || constraints.is_empty() {
         return Ok(Some(shortest(&graph, part, constraints)));
     }
-    // Only a session whose own constraints are in a component can contradict itself.
+    // A session can contradict itself only if one of its constraints lies within a component.
     let mut part_of = vec![NONE; graph.nodes() as usize];
     for (number, part) in (0..).zip(&parts) {
         part.iter().for_each(|node| part_of[*node as usize] = number);
@@ -75,11 +75,11 @@ pub(super) fn find(
             return Ok(found);
         }
     }
-    // Perhaps what is kept contradicts itself.
+    // The visibility relation may be cyclic by itself.
     find(accesses, kept, &[], Orders::One, meter)
 }
 
-/// The order of the writes, as far as it is known: each edge leads from a node to one before it.
+/// Returns the known order of the writes. Each edge points from a node to an earlier one.
 fn order(
     accesses: &Accesses,
     kept: Kept,
@@ -91,7 +91,7 @@ fn order(
     for constraint in constraints {
         edges.add(write_of(constraint.after), write_of(constraint.before), Dependency::WriteWrite);
     }
-    // What an operation replaced at once is the older one, whatever its session must have seen.
+    // A read-modify-write follows the write that it read, under every guarantee.
     for operation in 0..accesses.number() {
         for source in replaced(accesses, operation) {
             edges.add(write_of(operation), write_of(source.writer), Dependency::WriteRead);
@@ -101,26 +101,26 @@ fn order(
     Ok(edges.into_graph())
 }
 
-/// What an operation read and wrote under the same key.
+/// Returns an operation's reads of keys that it also writes.
 fn replaced(accesses: &Accesses, operation: u32) -> impl Iterator<Item = &Read> {
     let writes = accesses.writes(operation);
     let reads = accesses.reads(operation).iter();
     reads.filter(move |read| read.writer != INITIAL && writes.contains(&read.key))
 }
 
-/// The contradiction of a read that does not show a write, although its session must have seen it.
+/// Returns the contradiction for a read that misses a visible write.
 fn missed_write(accesses: &Accesses, kept: Kept, constraint: Constraint) -> Contradiction {
     let graph = relations(accesses, kept).into_graph();
     let (reader, before) = (read_of(constraint.reader), write_of(constraint.before));
-    let mut steps = way(&graph, reader, before, None).unwrap_or_default();
+    let mut steps = path(&graph, reader, before, None).unwrap_or_default();
     steps.push((before, Dependency::ReadWrite));
     Contradiction { links: links(&steps), constraints: vec![constraint], is_shortest: true }
 }
 
-/// A short cycle through the nodes of a strongly connected component.
+/// Returns a short cycle in a strongly connected component.
 fn shortest(graph: &Graph, part: &[u32], constraints: &[Constraint]) -> Contradiction {
     let writes = || part.iter().filter(|node| operation_of(**node).map(write_of) == Some(**node));
-    let cycles = writes().take(STARTS).filter_map(|start| way(graph, *start, *start, Some(part)));
+    let cycles = writes().take(STARTS).filter_map(|start| path(graph, *start, *start, Some(part)));
     let links = links(&cycles.min_by_key(|steps| links(steps).len()).unwrap_or_default());
     let next = links.iter().cycle().skip(1);
     let pairs: Vec<(u32, u32)> =
@@ -130,11 +130,11 @@ fn shortest(graph: &Graph, part: &[u32], constraints: &[Constraint]) -> Contradi
     Contradiction { links, constraints, is_shortest: writes().count() <= STARTS }
 }
 
-/// A shortest way from a node to one before it, counted in operations: each node with the reason why the one behind it on the way comes before
-/// it. It stays among the nodes of `part`, if that is given.
-fn way(graph: &Graph, from: u32, to: u32, part: Option<&[u32]>) -> Option<Vec<(u32, Dependency)>> {
+/// Returns a path from `from` to `to` with the fewest operations, as nodes with their outgoing labels. It stays within
+/// `part`, if given.
+fn path(graph: &Graph, from: u32, to: u32, part: Option<&[u32]>) -> Option<Vec<(u32, Dependency)>> {
     let mut came_from: FxHashMap<u32, (u32, Dependency)> = FxHashMap::default();
-    // Nodes behind as many operations, and behind one more.
+    // The current and the next BFS level.
     let (mut level, mut next) = (vec![from], Vec::new());
     loop {
         let mut position = 0;
@@ -159,7 +159,7 @@ fn way(graph: &Graph, from: u32, to: u32, part: Option<&[u32]>) -> Option<Vec<(u
     }
 }
 
-/// The way from `from` to the last step.
+/// Reconstructs the path from `from` to `last`.
 fn steps(
     came_from: &FxHashMap<u32, (u32, Dependency)>,
     from: u32,
@@ -176,7 +176,7 @@ fn steps(
     steps
 }
 
-/// The operations of a closed way, in their order, each with the reason why it comes before the next one.
+/// Converts a cycle of backward edges into its operations in forward order.
 fn links(steps: &[(u32, Dependency)]) -> Vec<Link> {
     let of_operation = |(node, label): &(u32, Dependency)| Some((operation_of(*node)?, *label));
     let back: Vec<(u32, Dependency)> = steps.iter().filter_map(of_operation).collect();
@@ -187,33 +187,34 @@ fn links(steps: &[(u32, Dependency)]) -> Vec<Link> {
     links
 }
 
-/// What the operations of a history are, in words.
-pub(super) trait Words {
-    /// An operation: `write 3`.
+/// Describes the operations of a history for explanations.
+pub(super) trait Describe {
+    /// Describes an operation: `write 3`.
     fn operation(&self, operation: u32) -> InvolvedTransaction;
-    /// The process that executed it.
+    /// Names the process that executed an operation.
     fn process(&self, operation: u32) -> String;
-    /// A key: `key x`.
+    /// Names a key: `key x`.
     fn key(&self, key: u32) -> String;
-    /// What `operation` wrote under `key`.
+    /// Formats the value that `operation` wrote to `key`.
     fn value(&self, operation: u32, key: u32) -> String;
 }
 
 impl Contradiction {
-    /// Names what is wrong: a session missed a write, several saw the writes in different orders, or operations saw each other's effects.
+    /// Names the anomaly: operations saw each other's effects, one session missed a write, or sessions disagree on the
+    /// order of writes.
     fn name(&self, accesses: &Accesses) -> &'static str {
         let mut sessions = self.constraints.iter().map(|constraint| accesses.chain(constraint.reader));
         let Some(first) = sessions.next() else { return "G1c-process" };
         if sessions.all(|session| session == first) { "stale-read" } else { "incompatible-order" }
     }
 
-    /// The same as evidence.
+    /// Converts the contradiction to evidence.
     pub fn evidence(
         &self,
         accesses: &Accesses,
         kept: Kept,
         violates: &str,
-        words: &dyn Words,
+        words: &dyn Describe,
     ) -> IsolationAnomaly {
         let graph = relations(accesses, kept).into_graph();
         IsolationAnomaly {
@@ -231,7 +232,7 @@ impl Contradiction {
         }
     }
 
-    /// Why the operation of `link` comes before another one.
+    /// Explains why the operation of `link` precedes `later`.
     fn reason(
         &self,
         accesses: &Accesses,
@@ -239,7 +240,7 @@ impl Contradiction {
         link: Link,
         later: u32,
         [first, second]: [&str; 2],
-        words: &dyn Words,
+        words: &dyn Describe,
     ) -> String {
         let earlier = link.transaction;
         let between = |constraint: &&Constraint| (constraint.before, constraint.after) == (earlier, later);
@@ -271,9 +272,9 @@ impl Contradiction {
     }
 }
 
-/// The operations between a write and the read that must have seen it.
-fn through(graph: &Graph, constraint: Constraint, words: &dyn Words) -> String {
-    let steps = way(graph, read_of(constraint.reader), write_of(constraint.before), None);
+/// Names the operations through which a write is visible to a read.
+fn through(graph: &Graph, constraint: Constraint, words: &dyn Describe) -> String {
+    let steps = path(graph, read_of(constraint.reader), write_of(constraint.before), None);
     let between: Vec<String> = steps
         .unwrap_or_default()
         .iter()

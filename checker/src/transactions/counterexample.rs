@@ -1,11 +1,11 @@
-//! [`Counterexample`]: a small part of a history that violates an isolation level by itself, for the same reason as the whole.
+//! Reduces a history to a small one that violates an isolation level with the same anomaly.
 //!
-//! A transaction is left out together with all that others saw of it: lists are without its elements, and reads of registers that returned its
-//! values are gone. If the whole satisfies a level, then so does the part: the same order of the other transactions explains what they still
-//! read. So a violation of the part is one of the whole.
+//! A transaction is dropped together with all observations of it: its elements are removed from lists, and register
+//! reads of its values are removed. If the whole history satisfies a level, so does the rest, with the same commit
+//! order. A violation in the rest is therefore a violation of the whole.
 //!
-//! At first only the transactions of the anomaly are kept. Then others are added, as far as only they show the order of the values
-//! ([`minimise`]). Every part is checked as the whole was.
+//! Reduction starts from the transactions of the anomaly, and keeps others only if they are needed to show the version
+//! order ([`minimise`]). Every candidate is checked like the original.
 
 use labrys_history::{Completion, Event, EventKind, History, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -17,21 +17,21 @@ use crate::check::{Checker, Context};
 use crate::delta::minimise;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// The most operations of a counterexample: more would explain nothing.
+/// A larger counterexample is not reported.
 const OPERATIONS_LIMIT: usize = 200;
 
-/// A part of a history that violates an isolation level by itself.
+/// A subset of a history that violates an isolation level by itself.
 #[derive(Clone, Debug)]
 pub struct Counterexample {
-    /// The part. Its events have the indices and times that they have in the whole.
+    /// The reduced history. Its events keep their original indices and times.
     pub history: History,
-    /// What is wrong with it.
+    /// Its violation.
     pub evidence: Evidence,
 }
 
 impl Isolation {
-    /// A small part of `history` that violates the level by itself. `verdict` is this checker's on the whole. `None` if the level is not violated, or
-    /// if no small part was found before the time ran out.
+    /// Returns a small counterexample for `verdict`, this checker's verdict on `history`. Returns `None` if the level
+    /// is not violated, or no small one was found in time.
     #[must_use]
     pub fn counterexample(
         &self,
@@ -68,28 +68,25 @@ impl Isolation {
         Some(Counterexample { history, evidence })
     }
 
-    /// The first evidence against the level.
+    /// Returns the first evidence that violates the level.
     fn violation<'v>(&self, verdict: &'v CheckVerdict) -> Option<&'v Evidence> {
         let is_invalid = verdict.validity == Validity::Invalid;
         verdict.evidence.iter().find(|evidence| is_invalid && self.level.is_violated_by(evidence))
     }
 }
 
-/// What tells a violation from others.
-fn name(evidence: &Evidence) -> &str {
-    match evidence {
-        Evidence::Anomaly(anomaly) => &anomaly.name,
-        Evidence::Broken { what, .. } => what,
-        Evidence::NonLinearizable(proof) => &proof.headline,
-    }
+/// Returns the name of the anomaly, or `None` for a failed search for a commit order.
+fn name(evidence: &Evidence) -> Option<&str> {
+    let Evidence::Anomaly(anomaly) = evidence else { return None };
+    Some(&anomaly.name)
 }
 
-/// A history, its operations, and who wrote what.
+/// A history with an index of its writes.
 struct Whole<'h> {
     data: DataModel,
     history: &'h History,
     operations: Vec<Operation<'h>>,
-    /// The position of the operation that wrote a value under a key, and an independent key, if there are any. Of several, one that did not fail.
+    /// Maps (independent key, key, value) to the position of its writer, preferring one that did not fail.
     writers: FxHashMap<(Option<&'h Value>, &'h Value, &'h Value), u32>,
 }
 
@@ -110,7 +107,7 @@ impl<'h> Whole<'h> {
         Whole { data, history, operations, writers }
     }
 
-    /// The part that has only the operations at these positions, which are in order.
+    /// Returns the history restricted to the sorted positions `kept`.
     fn part(&self, kept: &[u32]) -> History {
         let operations = kept.iter().map(|position| &self.operations[*position as usize]);
         let mut events: Vec<Event> = operations.flat_map(|operation| self.events(operation, kept)).collect();
@@ -118,7 +115,7 @@ impl<'h> Whole<'h> {
         History::from_validated(events).ordered_by(self.history.order_by())
     }
 
-    /// The events of an operation, without what it saw of operations that are not kept.
+    /// Returns an operation's events without its observations of dropped operations.
     fn events(&self, operation: &Operation<'_>, kept: &[u32]) -> Vec<Event> {
         let is_left_out = |key: &Value, value: &Value| {
             let writer = self.writers.get(&(operation.key(), key, value));
@@ -129,7 +126,7 @@ impl<'h> Whole<'h> {
             Completion::Ok { value, .. } => value.as_sequence().unwrap_or_default(),
             Completion::Fail { .. } | Completion::Info { .. } => &[],
         };
-        // A register shows one value. So without that value, nothing is left of the read, nor of its place in the invocation.
+        // A register read of a dropped value is removed entirely, from the invocation too.
         let is_gone = |position: usize| {
             let read = seen.get(position).and_then(|step| self.data.parts(step));
             self.data == DataModel::RwRegister
@@ -145,7 +142,7 @@ impl<'h> Whole<'h> {
         ends.filter_map(|index| self.history.event(index)).map(rest_of).collect()
     }
 
-    /// A micro-operation; if it reads a list, without the elements that are left out.
+    /// Returns a micro-operation with dropped elements removed from the list that it reads.
     fn without(&self, step: &Value, is_left_out: &dyn Fn(&Value, &Value) -> bool) -> Value {
         if self.data == DataModel::ListAppend
             && let Some((Action::Read, key, list)) = self.data.parts(step)

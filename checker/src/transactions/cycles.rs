@@ -1,21 +1,22 @@
-//! Cycles in the graph of dependencies, the worst first.
+//! Finds cycles in the dependency graph, most severe first.
 //!
-//! A cycle lies in one strongly connected component. In each component the shapes are looked for in order of gravity, and one only if it would
-//! violate a level that no cycle of this component violates. So a report has the worst of each component, and no list of all that follows.
-//! A cycle that needs the order of a process or of real time is weaker evidence: it must violate a level that nothing else violates.
+//! Each strongly connected component is searched for the shapes in order of severity. A shape is skipped unless it
+//! would violate a level that no earlier cycle of that component violates, so the report shows each component's worst
+//! cycles rather than all their consequences. A cycle that needs process or real-time edges is weaker evidence, and is
+//! reported only if it violates a level that nothing else does.
 //!
 //! # Existence
 //!
-//! Whether there is a cycle of a shape is decided in O(nodes + edges): it is a cycle in a graph whose nodes are pairs of a node and whether it was
-//! reached over an anti-dependency. For [`Shape::GNonadjacent`] such a node has no further anti-dependency; this is also the criterion of
-//! snapshot isolation (Cerone and Gotsman, "Analysing snapshot isolation", J. ACM 2018). There is no such criterion for
-//! [`Shape::GSingle`]: a search of bounded length decides.
+//! A cycle of a given shape is a cycle in a product graph, whose nodes also record whether they were entered by an
+//! anti-dependency. That is decided in O(nodes + edges). For [`Shape::GNonadjacent`], such a node has no outgoing
+//! anti-dependency; this is also the criterion for snapshot isolation (Cerone and Gotsman, "Analysing snapshot
+//! isolation", J. ACM 2018). [`Shape::GSingle`] has no such criterion, and is decided by a bounded search.
 //!
 //! # Shortest cycles
 //!
-//! A breadth-first search from each transaction of the component that the dependency typical of the shape leaves, never longer than the best cycle
-//! so far. O(transactions · edges) in the worst case, so the number of edges looked at is limited. Where that ends the search, there still is a
-//! cycle for each shape that exists, but for G-single, and it is said that it may not be the shortest.
+//! A breadth-first search starts from each transaction with an outgoing edge characteristic of the shape, bounded by
+//! the best cycle so far. That is O(transactions · edges) at worst, so the number of edges visited is limited. If the
+//! limit is reached, every existing shape except G-single still has a cycle, marked as possibly not the shortest.
 
 use super::anomalies::{Anomaly, Order, Shape};
 use super::consistency::{Level, Levels};
@@ -23,36 +24,36 @@ use super::graph::{Dependency, Edge, Graph, strongly_connected};
 use super::history::NONE;
 use crate::budget::{Exhausted, Meter, Pace};
 
-/// So many edges are looked at in the search for one shape in one component, at least.
+/// Minimum edge budget for one shape in one component.
 const EDGES_PER_SEARCH: usize = 1 << 26;
 
-/// A transaction on a cycle, and why it comes before the next one.
+/// A transaction on a cycle, and the kind of its edge to the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Link {
     pub transaction: u32,
     pub label: Dependency,
 }
 
-/// Transactions of which each comes before the next one, and the last before the first.
+/// A dependency cycle.
 #[derive(Debug)]
 pub(super) struct Cycle {
     pub anomaly: Anomaly,
     pub links: Vec<Link>,
-    /// Whether the component has no shorter one of this shape.
+    /// Whether the component has no shorter cycle of this shape.
     pub is_shortest: bool,
 }
 
-/// What was found.
+/// The result of [`find`].
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub cycles: Vec<Cycle>,
-    /// Levels that may be violated by a cycle that was not found.
+    /// Levels that an undiscovered cycle may violate.
     pub undecided: Levels,
-    /// Why there are any.
+    /// The search that was cut short, and why.
     pub given_up: Option<(Anomaly, Exhausted)>,
 }
 
-/// The cycles of `graph` that need no other order than `orders`. `violated` are the levels that other anomalies violate.
+/// Finds the cycles of `graph` that use only `orders`. `violated` holds the levels that other anomalies violate.
 pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Meter<'_>) -> Found {
     let parts = graph.cyclic_parts();
     let mut numbers = vec![NONE; graph.nodes() as usize];
@@ -84,7 +85,7 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
                     found.given_up.get_or_insert((anomaly, exhausted));
                 }
                 if let Some(exhausted) = exhausted.filter(|exhausted| *exhausted != Exhausted::Steps) {
-                    // Time is up: all that was not looked for may be there.
+                    // Out of time: any shape not yet searched may exist.
                     found.undecided = Levels::of(Level::all());
                     found.given_up = Some((anomaly, exhausted));
                     return found;
@@ -95,19 +96,18 @@ pub(super) fn find(graph: &Graph, orders: &[Order], violated: Levels, meter: &Me
     found
 }
 
-/// How a cycle may go on over anti-dependencies.
+/// When a cycle may take a further anti-dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Further {
-    /// Not at all.
     Never,
-    /// If the step before was none.
+    /// Only if the previous edge was not one.
     Apart,
     Always,
 }
 
 impl Shape {
-    /// The dependencies of which every cycle of this shape has one, as a set.
-    fn typical(self) -> u8 {
+    /// Returns the set of dependencies of which every cycle of this shape has at least one.
+    fn characteristic(self) -> u8 {
         match self {
             Shape::G0 => Dependency::WriteWrite.bit(),
             Shape::G1c => Dependency::WriteRead.bit() | Dependency::UnconfirmedWriteWrite.bit(),
@@ -115,36 +115,37 @@ impl Shape {
         }
     }
 
-    /// Whether the typical dependency is an anti-dependency, which no other one may follow at once.
+    /// Returns whether anti-dependencies must not be adjacent.
     fn keeps_apart(self) -> bool {
         matches!(self, Shape::GSingle | Shape::GNonadjacent)
     }
 }
 
 impl Order {
-    /// The dependencies that this order is, as a set.
+    /// Returns the set of dependencies that this order adds.
     fn bits(self) -> u8 {
         match self {
             Order::Data => 0,
             Order::Process => Dependency::Process.bit(),
-            // At equal times, only the order of the process says which of its transactions came first.
+            // When timestamps tie, only process order orders a process's transactions.
             Order::Realtime => Dependency::Realtime.bit() | Dependency::Process.bit(),
         }
     }
 }
 
-/// The search for a shape in a strongly connected component.
+/// The search for one shape in one strongly connected component.
 ///
-/// It goes over *places*: twice the number of a node, and one more if the last step was an anti-dependency that no other may follow.
+/// It runs on the product graph, whose nodes are *places*: twice the node ID, plus one if the last edge was an
+/// anti-dependency that no other may follow.
 struct Search<'g> {
     graph: &'g Graph,
     shape: Shape,
-    /// The dependencies besides anti-dependencies that a cycle may have, as a set.
+    /// The set of allowed dependencies, other than anti-dependencies.
     allowed: u8,
     further: Further,
-    /// By place, the strongly connected component in the graph of places: only within one are there cycles.
+    /// The strongly connected component of each place. Cycles stay within one.
     component: Vec<u32>,
-    /// By place, the last round in which it was reached, and from where.
+    /// For each place, the last round that reached it. `before` holds its BFS parent.
     reached: Vec<u32>,
     before: Vec<(u32, Dependency)>,
     round: u32,
@@ -152,10 +153,10 @@ struct Search<'g> {
 
 impl<'g> Search<'g> {
     fn new(graph: &'g Graph, shape: Shape, order: Order) -> Search<'g> {
-        let reads = if shape == Shape::G0 { 0 } else { Shape::G1c.typical() };
+        let reads = if shape == Shape::G0 { 0 } else { Shape::G1c.characteristic() };
         let further = match shape {
             Shape::G0 | Shape::G1c => Further::Never,
-            // A cycle with one anti-dependency has no two in a row.
+            // A cycle with one anti-dependency has no adjacent ones.
             Shape::GSingle | Shape::GNonadjacent => Further::Apart,
             Shape::G2 => Further::Always,
         };
@@ -187,12 +188,12 @@ impl<'g> Search<'g> {
         search
     }
 
-    /// The place that `edge` leads to from `place`, if a cycle of this shape may go there.
+    /// Returns the place that `edge` leads to, if this shape allows it.
     fn step(&self, place: u32, edge: Edge) -> Option<u32> {
         let is_junction = place / 2 >= self.graph.transactions;
         let after_anti_dependency = place % 2;
         let state = if is_junction {
-            // The same step goes on.
+            // A junction continues the same dependency.
             after_anti_dependency
         } else if edge.label.bit() & self.allowed != 0 {
             0
@@ -208,11 +209,11 @@ impl<'g> Search<'g> {
         Some(2 * edge.to + state)
     }
 
-    /// A shortest cycle, and why a shorter one may have been missed.
+    /// Returns the shortest cycle found, and the limit that cut the search short, if any.
     fn shortest(&mut self, meter: &Meter<'_>) -> (Option<Vec<Link>>, Option<Exhausted>) {
-        // Enough to find one cycle in any case.
+        // Always enough to find one cycle.
         let mut steps = Steps { pace: Pace::new(meter), left: EDGES_PER_SEARCH.max(4 * self.graph.size()) };
-        // Fewer transactions would be another shape.
+        // A shorter cycle would have another shape.
         let fewest = if self.shape == Shape::GNonadjacent { 4 } else { 2 };
         let mut best: Option<Vec<Link>> = None;
         for transaction in 0..self.graph.transactions {
@@ -228,7 +229,7 @@ impl<'g> Search<'g> {
         (best, None)
     }
 
-    /// A shortest cycle of fewer than `limit` transactions that leaves `first` over the typical dependency.
+    /// Returns a shortest cycle of fewer than `limit` transactions that leaves `first` by a characteristic edge.
     fn through(
         &mut self,
         first: u32,
@@ -236,24 +237,24 @@ impl<'g> Search<'g> {
         steps: &mut Steps<'_>,
     ) -> Result<Option<Vec<Link>>, Exhausted> {
         self.round += 1;
-        let (graph, start, typical) = (self.graph, 2 * first, self.shape.typical());
+        let (graph, start, characteristic) = (self.graph, 2 * first, self.shape.characteristic());
         let state = u32::from(self.shape.keeps_apart());
-        // Places behind as many transactions, and behind one more.
+        // The current and the next BFS level.
         let (mut level, mut next) = (Vec::new(), Vec::new());
         steps.take(graph.edges_of(first).len())?;
-        for edge in graph.edges_of(first).iter().filter(|edge| edge.label.bit() & typical != 0) {
+        for edge in graph.edges_of(first).iter().filter(|edge| edge.label.bit() & characteristic != 0) {
             self.reach(2 * edge.to + state, start, edge.label, &mut level, &mut next);
         }
         let mut transactions = 1;
         loop {
-            // Junctions are added to the level while it is worked on.
+            // Junctions extend the current level during the loop.
             let mut position = 0;
             while let Some(&place) = level.get(position) {
                 position += 1;
                 steps.take(graph.edges_of(place / 2).len())?;
                 for &edge in graph.edges_of(place / 2) {
                     match self.step(place, edge) {
-                        Some(to) if to == start => return Ok(Some(self.way(place, edge.label, start))),
+                        Some(to) if to == start => return Ok(Some(self.path(place, edge.label, start))),
                         Some(to) => self.reach(to, place, edge.label, &mut level, &mut next),
                         None => {}
                     }
@@ -267,7 +268,7 @@ impl<'g> Search<'g> {
         }
     }
 
-    /// Notes that `to` can be reached from `from`, unless it was reached before or no cycle leads back from it.
+    /// Enqueues `to`, unless it was reached before or lies in another component.
     fn reach(&mut self, to: u32, from: u32, label: Dependency, level: &mut Vec<u32>, next: &mut Vec<u32>) {
         let place = to as usize;
         if self.reached[place] == self.round || self.component[place] != self.component[from as usize] {
@@ -278,8 +279,8 @@ impl<'g> Search<'g> {
         if to / 2 < self.graph.transactions { next.push(to) } else { level.push(to) }
     }
 
-    /// The transactions from `start` to `last`, from which an edge with `label` leads back.
-    fn way(&self, last: u32, label: Dependency, start: u32) -> Vec<Link> {
+    /// Reconstructs the cycle from `start` to `last`, which an edge with `label` closes.
+    fn path(&self, last: u32, label: Dependency, start: u32) -> Vec<Link> {
         let (mut place, mut label) = (last, label);
         let mut links = Vec::new();
         loop {
@@ -296,14 +297,14 @@ impl<'g> Search<'g> {
     }
 }
 
-/// The steps that a search may still take, such as looking at an edge.
+/// A step budget.
 pub(super) struct Steps<'m> {
     pub pace: Pace<'m>,
     pub left: usize,
 }
 
 impl Steps<'_> {
-    /// So many are taken now.
+    /// Consumes `steps`.
     pub fn take(&mut self, steps: usize) -> Result<(), Exhausted> {
         self.pace.work(steps)?;
         self.left = self.left.checked_sub(steps).ok_or(Exhausted::Steps)?;
@@ -311,26 +312,26 @@ impl Steps<'_> {
     }
 }
 
-/// Whether no two anti-dependencies of a cycle follow one another.
-fn is_apart(links: &[Link]) -> bool {
+/// Returns whether no two anti-dependencies of a cycle are adjacent.
+fn is_nonadjacent(links: &[Link]) -> bool {
     let is_rw = |link: &Link| link.label == Dependency::ReadWrite;
     let next = links.iter().cycle().skip(1);
     !links.iter().zip(next).any(|(link, next)| is_rw(link) && is_rw(next))
 }
 
-/// A cycle through each transaction once. One that passes a transaction twice is two cycles; if no two anti-dependencies follow one
-/// another in it, that holds for at least one of the two.
+/// Reduces a closed walk to a simple cycle. A walk that repeats a transaction splits into two; if it has no adjacent
+/// anti-dependencies, neither has at least one of the two.
 fn without_repetition(mut links: Vec<Link>) -> Vec<Link> {
     while let Some((first, second)) = repetition(&links) {
         let inner: Vec<Link> = links.drain(first..second).collect();
-        if !is_apart(&links) {
+        if !is_nonadjacent(&links) {
             links = inner;
         }
     }
     links
 }
 
-/// The first transaction that comes again, by the positions of both.
+/// Returns two positions of the same transaction, if there are any.
 fn repetition(links: &[Link]) -> Option<(usize, usize)> {
     let mut seen: Vec<(u32, u32)> = links.iter().map(|link| link.transaction).zip(0..).collect();
     seen.sort_unstable();
@@ -338,14 +339,14 @@ fn repetition(links: &[Link]) -> Option<(usize, usize)> {
     Some((twice[0].1 as usize, twice[1].1 as usize))
 }
 
-/// What a cycle is, by its dependencies.
+/// Classifies a cycle by its edges.
 fn anomaly_of(links: &[Link]) -> Anomaly {
     let count = |label: Dependency| links.iter().filter(|link| link.label == label).count();
     let shape = match count(Dependency::ReadWrite) {
-        0 if links.iter().any(|link| link.label.bit() & Shape::G1c.typical() != 0) => Shape::G1c,
+        0 if links.iter().any(|link| link.label.bit() & Shape::G1c.characteristic() != 0) => Shape::G1c,
         0 => Shape::G0,
         1 => Shape::GSingle,
-        _ if is_apart(links) => Shape::GNonadjacent,
+        _ if is_nonadjacent(links) => Shape::GNonadjacent,
         _ => Shape::G2,
     };
     let order = if count(Dependency::Realtime) > 0 {

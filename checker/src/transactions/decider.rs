@@ -1,16 +1,19 @@
-//! What anomalies leave open: does a level hold that none of them violates? Where this finishes, it knows.
+//! Decides a level that no anomaly violates. If it finishes, the answer is exact.
 //!
-//! Registers show the order of their values only in part, so without an anomaly a level may still be violated. Lists show it, and so whether
-//! transactions are serializable. But no anomaly says that a transaction missed a part of what another one did, and appends that no read shows
-//! may have no order that a level allows.
+//! Registers reveal their version order only in part, so a level may be violated without any anomaly. Lists reveal it,
+//! which settles serializability. But no anomaly covers a fractured read, and appends that no read shows may have no
+//! order that a level allows.
 //!
-//! Each value is written once, and this is enough for more: each level demands an order in which transactions commit, and says which transactions
-//! another one must have seen ([`Demand`]). A register then returned the last value among those, so that all others come before it, and a list
-//! all of them. Weak levels hold if these constraints do not contradict each other: O(n · sessions), or O(n²) where the order of sessions does not
-//! count and is violated. For the stronger ones an order is searched for, with a budget. A few levels are only compared with these: if
-//! the stronger ones are violated and the weaker ones are not, the answer is unknown. (Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019;
-//! Møldrup and Pavlogiannis, "AWDIT: an optimal weak database isolation tester", PLDI 2025; for lists: Cerone, Bernardi and Gotsman 2015, with all
-//! appends that are visible in place of the last write)
+//! With unique writes, each level can be stated as an axiom ([`Demand`]): there is a commit order, and each transaction
+//! must see certain others. A register read must return the last visible write, which constrains the commit order; a
+//! list read must contain all visible appends. A weak level holds if these constraints are acyclic. That takes O(n ·
+//! sessions), or O(n²) if session order is violated but not required. For stronger levels, a commit order is searched
+//! for within the budget. A few levels have no decider: they are unknown if the next stronger ones are violated and the
+//! weaker ones are not.
+//!
+//! Sources: Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019; Møldrup and
+//! Pavlogiannis, "AWDIT: an optimal weak database isolation tester", PLDI 2025; for lists, Cerone, Bernardi and Gotsman
+//! 2015, with all visible appends in place of the last write.
 
 use std::mem::replace;
 
@@ -18,7 +21,7 @@ use labrys_history::Operation;
 
 use super::accesses::{Accesses, Read};
 use super::consistency::{Level, Levels};
-use super::contradiction::{self, Orders, Words};
+use super::contradiction::{self, Orders, Describe};
 use super::findings::Findings;
 use super::history::{Action, INITIAL, NONE, Step, Transactions, end_of, sessions_of};
 use super::list_append::Lists;
@@ -29,29 +32,29 @@ use super::{Isolation, Order, explain, real_time, sequence, within};
 use crate::budget::{Exhausted, Meter};
 use crate::verdict::{Evidence, InvolvedTransaction, IsolationAnomaly};
 
-/// A search for an order looks at all transactions of unknown outcome again and again. With more of them, it could take the time that a contradiction
-/// needs to be found.
-const FEW_UNKNOWN: usize = 1 << 9;
+/// The greedy search rescans all indeterminate transactions at every step. With more than this, the fast path is
+/// skipped so that it cannot use up the time needed to find a contradiction.
+const MAX_INDETERMINATE: usize = 1 << 9;
 
-/// What a level demands of each transaction.
+/// A level's visibility axiom: what each transaction must see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Demand {
-    /// After it has read from a transaction, it sees all effects of that one.
+    /// After reading from a transaction, it sees all effects of that transaction.
     MonotonicView,
     /// It sees all effects of each transaction that it reads from.
     Atomic,
-    /// Also of all transactions that these may depend on.
+    /// As `Atomic`, closed under causal dependencies.
     Causal,
-    /// It reads from the state at some moment before its commit.
+    /// It reads from a snapshot taken before its commit.
     Snapshot,
-    /// Also, no other transaction changes what it writes between that moment and its commit.
+    /// As `Snapshot`, and no other transaction writes its keys between the snapshot and the commit.
     ExclusiveSnapshot,
     /// It reads from the state at its commit.
     Serial,
 }
 
-/// The levels that are decided, and the order of transactions that each demands. Each stands behind those that it includes. No read is of a predicate,
-/// so repeatable reads are serializable.
+/// The levels that have a decider, with their axioms and required orders. Weaker levels come first. There are no
+/// predicate reads, so repeatable read equals serializability.
 const DECIDED: [(&str, Demand, Order); 14] = [
     ("monotonic-atomic-view", Demand::MonotonicView, Order::Data),
     ("read-atomic", Demand::Atomic, Order::Data),
@@ -69,13 +72,14 @@ const DECIDED: [(&str, Demand, Order); 14] = [
     ("strict-serializable", Demand::Serial, Order::Realtime),
 ];
 
-/// The strongest level whose violations need no order of the values: anomalies show all of them.
+/// The strongest level whose violations are all anomalies, even without a version order.
 const SHOWN_BY_ANOMALIES: &str = "strong-read-committed";
 
-/// Decides on the level that is asked for, if the anomalies in `findings` leave it open. `lists` is the order of the values, if they are in lists.
+/// Decides the requested level, unless the anomalies in `findings` already do. `lists` is the version order for list
+/// histories.
 ///
 /// # Errors
-/// What ran out.
+/// Returns the limit that was reached.
 pub(super) fn decide(
     isolation: &Isolation,
     transactions: &mut Transactions<'_>,
@@ -85,23 +89,24 @@ pub(super) fn decide(
 ) -> Result<(), Exhausted> {
     let level = isolation.level;
     let mut doubtful = findings.doubtful();
-    if doubtful.contains(level) || Level::of_table(SHOWN_BY_ANOMALIES).included().contains(level) {
+    if doubtful.contains(level) || Level::expect_named(SHOWN_BY_ANOMALIES).included().contains(level) {
         return Ok(());
     }
-    // Elle's lattice lacks this: no cycle of that level has fewer than two anti-dependencies (Cerone and Gotsman, "Analysing snapshot isolation", 2016).
-    if level == Level::of_table("parallel-snapshot-isolation")
-        && let Some(anomaly) = findings.worst(Level::of_table("consistent-view")).cloned()
+    // Elle's lattice omits that PSI forbids cycles with fewer than two anti-dependencies (Cerone and Gotsman,
+    // "Analysing snapshot isolation", 2016).
+    if level == Level::expect_named("parallel-snapshot-isolation")
+        && let Some(anomaly) = findings.worst(Level::expect_named("consistent-view")).cloned()
     {
         let violates = vec![level.name().to_owned()];
         findings.violation = Some(Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly }));
         return Ok(());
     }
-    let levels = DECIDED.iter().map(|&(name, demand, order)| (Level::of_table(name), demand, order));
+    let levels = DECIDED.iter().map(|&(name, demand, order)| (Level::expect_named(name), demand, order));
     let including: Vec<(Level, Demand, Order)> =
         levels.clone().filter(|(other, ..)| other.included().contains(level)).collect();
     let is_shown =
         |(other, demand, _): &(Level, Demand, Order)| *demand == Demand::Serial && !doubtful.contains(*other);
-    // Transactions on lists are serializable if no cycle says otherwise.
+    // List histories without a cycle are serializable.
     if lists.is_some() && including.iter().any(is_shown) {
         return Ok(());
     }
@@ -109,8 +114,8 @@ pub(super) fn decide(
         if doubtful.contains(other) {
             continue;
         }
-        let question = Question { isolation, lists, demand };
-        let Some(violation) = question.violation(order, transactions, meter)? else { return Ok(()) };
+        let check = AxiomCheck { isolation, lists, demand };
+        let Some(violation) = check.violation(order, transactions, meter)? else { return Ok(()) };
         if other == level {
             findings.violation = Some(violation);
             return Ok(());
@@ -119,26 +124,26 @@ pub(super) fn decide(
     }
     if let Some((_, demand, order)) = levels.clone().rfind(|(other, ..)| level.included().contains(*other))
         && let Some(violation) =
-            (Question { isolation, lists, demand }).violation(order, transactions, meter)?
+            (AxiomCheck { isolation, lists, demand }).violation(order, transactions, meter)?
     {
         findings.violation = Some(violation);
         return Ok(());
     }
-    let why = "levels that include it are violated, and whether it is violated itself is not decided";
+    let why = "stronger levels are violated, and Labrys has no exact check for this one";
     findings.give_up(Levels::of([level]), why.to_owned());
     Ok(())
 }
 
-/// Do transactions have what is demanded?
-struct Question<'q> {
+/// The check of one axiom.
+struct AxiomCheck<'q> {
     isolation: &'q Isolation,
     lists: Option<&'q Lists>,
     demand: Demand,
 }
 
-impl Question<'_> {
-    /// What shows that they have not. If they have it with the order of real time or of sessions, which takes less time to find out, they have it
-    /// without.
+impl AxiomCheck<'_> {
+    /// Returns evidence of a violation, if there is one. Stronger orders (real time, then sessions) are tried first:
+    /// they are faster to check, and a history that satisfies them also satisfies the weaker one.
     fn violation(
         &self,
         order: Order,
@@ -146,7 +151,7 @@ impl Question<'_> {
         meter: &Meter<'_>,
     ) -> Result<Option<Evidence>, Exhausted> {
         let is_searched = matches!(self.demand, Demand::ExclusiveSnapshot | Demand::Serial);
-        if is_searched && self.lists.is_none() && self.has_order_soon(transactions, meter)? {
+        if is_searched && self.lists.is_none() && self.has_real_time_order(transactions, meter)? {
             return Ok(None);
         }
         match self.violation_in(order.max(Order::Process), transactions, meter)? {
@@ -155,7 +160,7 @@ impl Question<'_> {
         }
     }
 
-    /// The same if transactions are in this order.
+    /// Returns evidence of a violation with exactly this order.
     fn violation_in(
         &self,
         order: Order,
@@ -164,9 +169,9 @@ impl Question<'_> {
     ) -> Result<Option<Evidence>, Exhausted> {
         let accesses = accesses(transactions, self.lists, order);
         let mut constraints = match self.demand {
-            Demand::MonotonicView => of_views(&accesses, false),
+            Demand::MonotonicView => view_constraints(&accesses, false),
             Demand::Atomic => {
-                let mut constraints = of_views(&accesses, true);
+                let mut constraints = view_constraints(&accesses, true);
                 constraints.extend(seen::of_own_writes(&accesses));
                 constraints
             }
@@ -196,19 +201,21 @@ impl Question<'_> {
         Ok(Some(Evidence::Broken { what, events: Vec::new() }))
     }
 
-    /// The order of the writes to each register that is assumed. Without an assumption, reads say all that is known.
+    /// Returns the version order that follows from the user's assumption. For the default one, the reads already imply
+    /// it.
     fn assumed_order(&self, transactions: &Transactions<'_>) -> Vec<Constraint> {
         let assumption = self.isolation.assumption;
         if self.lists.is_some() || assumption <= Assumption::WritesFollowReads {
             return Vec::new();
         }
-        // Anomalies were reported before.
+        // These anomalies were reported earlier.
         let mut findings = Findings::default();
         let accesses = within::accesses(transactions, true, &mut findings);
         Registers::infer(transactions, &accesses, assumption, &mut findings).order_of_writes(transactions)
     }
 
-    /// An anomaly that shows if each register by itself has the order which the level demands. It says more than a search without a result.
+    /// Returns an anomaly that appears under the per-key order that the level implies. It is better evidence than a
+    /// failed search.
     fn anomaly_of_keys(
         &self,
         transactions: &mut Transactions<'_>,
@@ -227,17 +234,16 @@ impl Question<'_> {
         Ok(anomaly.map(|anomaly| Evidence::Anomaly(IsolationAnomaly { violates, ..anomaly })))
     }
 
-    /// Whether an order that real time allows is found almost without second attempts. Then nothing contradicts the level, and nothing needs an
-    /// explanation.
-    fn has_order_soon(&self, transactions: &Transactions<'_>, meter: &Meter<'_>) -> Result<bool, Exhausted> {
+    /// Fast path: returns whether the greedy search finds a commit order that also respects real time.
+    fn has_real_time_order(&self, transactions: &Transactions<'_>, meter: &Meter<'_>) -> Result<bool, Exhausted> {
         let accesses = &accesses(transactions, None, Order::Realtime);
         let are_unknown = (0..accesses.number()).filter(|operation| !accesses.is_known(*operation));
-        if are_unknown.count() > FEW_UNKNOWN {
+        if are_unknown.count() > MAX_INDETERMINATE {
             return Ok(false);
         }
         let moments = transactions.moments(transactions.with_effect());
         let found = real_time::constraints(accesses, &moments, meter).and_then(|constraints| {
-            // Nothing comes before an initial value, which is no transaction either.
+            // Nothing precedes an initial value.
             let is_possible = constraints.iter().all(|constraint| constraint.after != INITIAL);
             Ok(is_possible && self.has_order(transactions, accesses, constraints, Effort::Greedy, meter)?)
         });
@@ -247,7 +253,7 @@ impl Question<'_> {
         }
     }
 
-    /// Searches for an order of all transactions in which `constraints` hold, or the order of the lists.
+    /// Returns whether a commit order exists that satisfies `constraints` or, for lists, their version order.
     fn has_order(
         &self,
         transactions: &Transactions<'_>,
@@ -262,7 +268,7 @@ impl Question<'_> {
             return sequence::exists(accesses, &constraints, &ends, false, effort, meter);
         }
         let is_exclusive = self.demand == Demand::ExclusiveSnapshot;
-        // The second operation of each transaction commits. Both transactions of a constraint write the same key.
+        // The second operation of each transaction is its commit. Both transactions of a constraint write the same key.
         let of_commits = |constraint: &Constraint| Constraint {
             before: 2 * constraint.before + 1,
             after: if is_exclusive { accesses.first_of(constraint.after) } else { 2 * constraint.after + 1 },
@@ -274,7 +280,8 @@ impl Question<'_> {
     }
 }
 
-/// What transactions read from others, and what they wrote; with the sessions and the real time that `order` has.
+/// Returns the external reads and the writes of the transactions, with session and real-time order as far as `order`
+/// requires.
 pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, order: Order) -> Accesses {
     let number = transactions.operations.len();
     let (sessions, count) = match order {
@@ -282,7 +289,7 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
         Order::Process | Order::Realtime => sessions_of(&transactions.operations),
     };
     let mut accesses = Accesses::new(count, transactions.keys.len());
-    // By key, the last transaction that wrote to it.
+    // The last writer of each key.
     let mut written_by = vec![NONE; transactions.keys.len()];
     let (mut reads, mut writes): (Vec<Read>, Vec<u32>) = (Vec::new(), Vec::new());
     for (transaction, session) in (0..).zip(sessions) {
@@ -301,7 +308,7 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
                 None => transactions.writer(step.version).unwrap_or(INITIAL),
             };
             let read = Read { key: step.key, writer };
-            // The same again counts if the transaction has read another key in between: it may have to see more now.
+            // Keep a repeated read if another read came in between: more may be visible now.
             if writer != transaction && reads.last() != Some(&read) {
                 reads.push(read);
             }
@@ -319,7 +326,7 @@ pub(super) fn accesses(transactions: &Transactions<'_>, lists: Option<&Lists>, o
     accesses
 }
 
-/// The order of the appends to each key, as far as lists show it.
+/// Returns the order of the appends to each key, as far as reads show it.
 fn order_of_appends(transactions: &Transactions<'_>, lists: &Lists) -> Vec<Constraint> {
     let mut order = Vec::new();
     for after in transactions.with_effect() {
@@ -332,7 +339,7 @@ fn order_of_appends(transactions: &Transactions<'_>, lists: &Lists) -> Vec<Const
     order
 }
 
-/// The moments at which transactions ended; of each two, if they are `split`, when it began and ended.
+/// Returns the completion time of each transaction, preceded by its invocation time if they `are_split`.
 fn ends(transactions: &Transactions<'_>, are_split: bool) -> Vec<u64> {
     let both = |operation: &Operation<'_>| {
         let begin = are_split.then_some(operation.invoked_at());
@@ -341,9 +348,9 @@ fn ends(transactions: &Transactions<'_>, are_split: bool) -> Vec<u64> {
     transactions.operations.iter().flat_map(both).collect()
 }
 
-/// What follows from seeing all effects of a transaction that was read from: by all reads, or by those behind that one. O(reads²) for each
-/// transaction, times the length of lists.
-fn of_views(accesses: &Accesses, is_atomic: bool) -> Vec<Constraint> {
+/// Returns the constraints of atomic visibility: a transaction that was read from is visible to all reads if
+/// `is_atomic`, and otherwise to later ones. O(reads²) per transaction, times the length of the lists.
+fn view_constraints(accesses: &Accesses, is_atomic: bool) -> Vec<Constraint> {
     let mut constraints = Vec::new();
     for reader in 0..accesses.number() {
         let reads = accesses.reads(reader);
@@ -357,7 +364,7 @@ fn of_views(accesses: &Accesses, is_atomic: bool) -> Vec<Constraint> {
     constraints
 }
 
-impl Words for Transactions<'_> {
+impl Describe for Transactions<'_> {
     fn operation(&self, operation: u32) -> InvolvedTransaction {
         explain::describe(self, operation)
     }

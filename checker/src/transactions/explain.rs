@@ -1,6 +1,6 @@
-//! Anomalies as evidence that a person can follow: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2; …: a contradiction`.
+//! Explains anomalies: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2; …: a contradiction`.
 //!
-//! The graph has no reasons, only what kind of dependency an edge is. The reason is found again in the two transactions. O(steps²) for each pair.
+//! The graph stores only the kind of each edge. Its reason is recovered from the two transactions, in O(steps²).
 
 use labrys_history::Value;
 
@@ -12,22 +12,22 @@ use super::history::{Action, Outcome, Step, Transactions};
 use crate::json::to_json;
 use crate::verdict::{InvolvedTransaction, IsolationAnomaly, TransactionDependency};
 
-/// The most transactions of a cycle that stand in the evidence.
+/// Maximum number of a cycle's transactions in the evidence.
 const TRANSACTIONS_LIMIT: usize = 1_000;
-/// The most dependencies that are put into one text.
+/// Maximum number of dependencies in the summary.
 const SENTENCES_LIMIT: usize = 8;
-/// The most micro-operations of a transaction that are described.
+/// Maximum number of micro-operations shown for a transaction.
 const STEPS_LIMIT: usize = 12;
-/// Of a longer list, so many elements at the beginning and at the end are shown.
+/// Elements shown at each end of a long list.
 const ELEMENTS_SHOWN: usize = 4;
 
-/// What is known of the order of the versions of each key.
+/// The inferred version order of each key.
 pub(super) trait VersionOrder {
-    /// Whether the version `later` is known to replace `earlier`, or a version behind it.
+    /// Returns whether `earlier` is known to precede `later`.
     fn precedes(&self, earlier: u32, later: u32) -> bool;
 }
 
-/// Transactions with what is wrong with them, in words that call them T1, T2 and so on.
+/// Builds the evidence for a non-cycle anomaly. `what` calls the `involved` transactions T1, T2 and so on.
 pub(super) fn case(
     transactions: &Transactions<'_>,
     anomaly: Anomaly,
@@ -44,12 +44,12 @@ pub(super) fn case(
     }
 }
 
-/// The weakest levels that an anomaly violates.
+/// Returns the weakest levels that an anomaly violates.
 fn weakest(anomaly: Anomaly) -> Vec<String> {
     anomaly.violated().weakest().names().into_iter().map(str::to_owned).collect()
 }
 
-/// A cycle with the reason of each dependency.
+/// Builds the evidence for a cycle.
 pub(super) fn cycle(
     transactions: &Transactions<'_>,
     order: &dyn VersionOrder,
@@ -67,8 +67,8 @@ pub(super) fn cycle(
     }
 }
 
-/// Transactions or operations of which each comes before the next one, and the last before the first. The one that was invoked first is T1.
-/// `reason` says why that of a link comes before the next one, both in words, and the key that it is about.
+/// Builds the evidence for a cycle of transactions or operations. The one invoked first is T1. Given a link, its
+/// successor and their names, `reason` returns the key involved and an explanation.
 pub(super) fn contradiction(
     links: &[Link],
     describe: impl Fn(u32) -> InvolvedTransaction,
@@ -90,7 +90,7 @@ pub(super) fn contradiction(
         dependencies.iter().take(SENTENCES_LIMIT).map(|dependency| dependency.reason.as_str()).collect();
     let more = match links.len().saturating_sub(SENTENCES_LIMIT) {
         0 => String::new(),
-        more => format!("; and so on over {more} more, back to T1"),
+        more => format!("; {more} more dependencies lead back to T1"),
     };
     IsolationAnomaly {
         name: String::new(),
@@ -102,7 +102,7 @@ pub(super) fn contradiction(
     }
 }
 
-/// Why the transaction of `link` comes before `to`, and the key that this is about.
+/// Returns the key and the explanation of the edge from `link` to `to`.
 fn dependency(
     transactions: &Transactions<'_>,
     order: &dyn VersionOrder,
@@ -127,7 +127,7 @@ fn dependency(
     (serde_json::Value::Null, reason)
 }
 
-/// The micro-operations of two transactions that make the first come before the second.
+/// Returns the two micro-operations that cause a dependency.
 fn data_dependency<'t>(
     transactions: &'t Transactions<'_>,
     order: &dyn VersionOrder,
@@ -182,7 +182,7 @@ fn sentence(
     }
 }
 
-/// A transaction in words: `append x 1, read y → [2 3]`.
+/// Describes a transaction: `append x 1, read y → [2 3]`.
 pub(super) fn describe(transactions: &Transactions<'_>, transaction: u32) -> InvolvedTransaction {
     let operation = &transactions.operations[transaction as usize];
     let steps = transactions.steps(transaction);
@@ -212,7 +212,7 @@ pub(super) fn describe(transactions: &Transactions<'_>, transaction: u32) -> Inv
     }
 }
 
-/// A value in words; of a long list the beginning and the end.
+/// Formats a value, eliding the middle of a long list.
 pub(super) fn brief(value: &Value) -> String {
     match value.as_sequence() {
         Some(elements) if elements.len() > 2 * ELEMENTS_SHOWN + 1 => {

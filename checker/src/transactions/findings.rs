@@ -1,4 +1,4 @@
-//! [`Findings`]: the anomalies of a history, and the verdict on an isolation level that follows from them.
+//! Collects the anomalies of a history, and derives the verdict on an isolation level.
 
 use serde_json::json;
 
@@ -9,25 +9,25 @@ use super::explain;
 use super::history::Transactions;
 use crate::verdict::{CheckVerdict, Evidence, IsolationAnomaly, Validity, statistics};
 
-/// The most cases of an anomaly that stand in the evidence; the statistics have their number.
+/// Maximum number of instances of each anomaly in the evidence. The statistics count all of them.
 const CASES_SHOWN: usize = 10;
 
-/// What was found out about the transactions of a history.
+/// The results of an isolation check.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// In order.
+    /// Sorted by severity.
     cases: Vec<(Anomaly, Cases)>,
-    /// What violates the level that was asked for, although no anomaly does.
+    /// The decider's evidence against the requested level, if no anomaly violates it.
     pub violation: Option<Evidence>,
-    /// Levels that may be violated, although nothing shows it.
+    /// Levels whose check did not finish.
     undecided: Levels,
-    /// Why that is not decided.
+    /// The first reason why it did not.
     given_up: Option<String>,
-    /// Whether any transaction read or replaced what another one wrote.
+    /// Whether any transaction read or overwrote another's write.
     pub is_related: bool,
-    /// The number of written values whose place among the others of their key is unknown.
+    /// Number of written values whose place in the version order is unknown.
     pub unordered: usize,
-    /// The first value that was read though no transaction wrote it, and was taken to be there before: `key 3 held 7`.
+    /// The first unwritten value that was taken to be initial: `key 3 held 7`.
     pub held_before: Option<String>,
 }
 
@@ -38,7 +38,8 @@ struct Cases {
 }
 
 impl Findings {
-    /// Adds a case of `anomaly`: the transactions, and what is wrong with them, in words that call them T1, T2 and so on.
+    /// Records an instance of `anomaly`. `case` returns its transactions, and a description that calls them T1, T2 and
+    /// so on.
     pub fn add(
         &mut self,
         transactions: &Transactions<'_>,
@@ -51,7 +52,7 @@ impl Findings {
         });
     }
 
-    /// The same for a case that has its evidence.
+    /// Records an instance with its own evidence.
     pub fn add_evidence(&mut self, anomaly: Anomaly, evidence: impl FnOnce() -> IsolationAnomaly) {
         let cases = self.cases_of(anomaly);
         cases.number += 1;
@@ -68,29 +69,29 @@ impl Findings {
         &mut self.cases[place].1
     }
 
-    /// Notes that `levels` may be violated by what was not found, and why it was not.
+    /// Marks `levels` as undecided.
     pub fn give_up(&mut self, levels: Levels, why: String) {
         self.undecided = self.undecided.union(levels);
         self.given_up.get_or_insert(why);
     }
 
-    /// All levels that the anomalies violate.
+    /// Returns all levels that the anomalies violate.
     pub fn violated(&self) -> Levels {
         self.cases.iter().map(|(anomaly, _)| anomaly.violated()).fold(Levels::default(), Levels::union)
     }
 
-    /// The levels that are violated, or may be.
+    /// Returns the levels that are violated or undecided.
     pub fn doubtful(&self) -> Levels {
         self.violated().union(self.undecided)
     }
 
-    /// The worst anomaly that violates `level`.
+    /// Returns the most severe anomaly that violates `level`.
     pub fn worst(&self, level: Level) -> Option<&IsolationAnomaly> {
         let cases = self.cases.iter().filter(|(anomaly, _)| anomaly.violated().contains(level));
         cases.flat_map(|(_, cases)| &cases.shown).next()
     }
 
-    /// The verdict on `level`.
+    /// Returns the verdict on `level`.
     pub fn verdict(self, level: Level) -> CheckVerdict {
         let mut violated = self.violated();
         let (validity, reason) = if let Some(violation) = &self.violation {
@@ -129,7 +130,8 @@ impl Findings {
         }
     }
 
-    /// Of the anomalies that violate `level`: the weakest levels that they violate, those that they leave open, and the worst case.
+    /// Summarizes the anomalies that violate `level`: the weakest levels violated, the strongest not refuted, and the
+    /// most severe instance.
     fn reason(&self, level: Level, violated: Levels) -> String {
         let anomalies = self.cases.iter().map(|(anomaly, _)| *anomaly);
         let anomalies = anomalies.filter(|anomaly| anomaly.violated().contains(level));
@@ -137,8 +139,8 @@ impl Findings {
         let of_these = anomalies.map(|anomaly| anomaly.violated()).fold(Levels::default(), Levels::union);
         let weakest = of_these.weakest().names().join(" and ");
         let mut left = level.included().without(violated).without(self.undecided).strongest().names();
-        // The lattice is Elle's, which lacks this; the decider has the source.
-        if violated.contains(Level::of_table("consistent-view")) {
+        // Elle's lattice omits this implication; see the decider for its source.
+        if violated.contains(Level::expect_named("consistent-view")) {
             left.retain(|name| *name != "parallel-snapshot-isolation");
         }
         let left = match left.as_slice() {

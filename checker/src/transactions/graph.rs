@@ -1,38 +1,40 @@
-//! [`Graph`]: which transaction comes before which, and why; in compact adjacency (compressed sparse rows).
+//! The dependency graph, in compressed sparse row form.
 //!
-//! Nodes are transactions, and **junctions**: an edge into a junction and the edges behind it are one dependency of the transaction before it on
-//! each transaction behind it. With them the order of real time has O(n) edges however many transactions are concurrent, and so has "each of
-//! these readers comes before each of these writers". An edge leads from a transaction over junctions of one kind only.
+//! Nodes are transactions or **junctions**. A path from a transaction through junctions of one kind stands for a single
+//! dependency on the transaction at its end. Junctions give real-time order O(n) edges at any concurrency, and likewise
+//! "each of these readers precedes each of these writers".
 //!
-//! Strongly connected components: Tarjan, "Depth-first search and linear graph algorithms", SIAM J. Comput. 1972, without recursion. O(nodes +
-//! edges). Those of `petgraph` recurse, or need the edges backwards and a vector for each component; the tests compare with them.
+//! Strongly connected components use an iterative version of Tarjan's algorithm ("Depth-first search and linear graph
+//! algorithms", SIAM J. Comput. 1972), in O(nodes + edges). The implementations in `petgraph` recurse, or need reverse
+//! edges and a vector per component; the tests compare against them.
 
 use labrys_history::Process;
 use rustc_hash::FxHashMap;
 
 use super::history::{NONE, Transactions};
 
-/// Why a transaction comes before another one.
+/// The kind of an edge from one transaction to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Dependency {
-    /// The second one replaced what the first one wrote.
+    /// The second overwrote the first's write.
     WriteWrite = 1,
-    /// The second one read what the first one wrote.
+    /// The second read the first's write.
     WriteRead = 2,
-    /// The second one replaced what the first one read: an anti-dependency.
+    /// The second overwrote a value that the first read: an anti-dependency.
     ReadWrite = 4,
-    /// A process executed the first one before the second one.
+    /// One process executed them in this order.
     Process = 8,
-    /// The first one ended before the second one began.
+    /// The first completed before the second was invoked.
     Realtime = 16,
-    /// The second one replaced what the first one wrote, whose outcome is unknown. Only a read says that the first one committed, and at
-    /// read-uncommitted not even that. So a cycle needs this as it would need [`Dependency::WriteRead`]: it is G1c, or the read is G1a.
+    /// A write-write edge from an indeterminate transaction. Only a read shows that it committed, and under read
+    /// uncommitted not even that. So this edge counts like [`Dependency::WriteRead`]: either the cycle is G1c, or the
+    /// read is G1a.
     UnconfirmedWriteWrite = 32,
 }
 
 impl Dependency {
-    /// That of a transaction which replaced what `earlier` wrote.
+    /// Returns the kind of a write-write edge from `earlier`.
     pub fn on_write_of(earlier: u32, transactions: &Transactions<'_>) -> Dependency {
         match transactions.is_committed(earlier) {
             true => Dependency::WriteWrite,
@@ -40,12 +42,12 @@ impl Dependency {
         }
     }
 
-    /// As a set of dependencies.
+    /// Returns its bit in a set of dependencies.
     pub const fn bit(self) -> u8 {
         self as u8
     }
 
-    /// The name in the literature.
+    /// Returns its name in the literature.
     pub fn name(self) -> &'static str {
         match self {
             Dependency::WriteWrite | Dependency::UnconfirmedWriteWrite => "ww",
@@ -57,28 +59,28 @@ impl Dependency {
     }
 }
 
-/// An edge, seen from where it begins.
+/// An outgoing edge.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Edge {
     pub to: u32,
     pub label: Dependency,
 }
 
-/// A graph that grows.
+/// A builder for a [`Graph`].
 pub(super) struct Edges {
     transactions: u32,
     nodes: u32,
-    /// Each with the node where it begins.
+    /// Each edge with its source.
     list: Vec<(u32, Edge)>,
 }
 
 impl Edges {
-    /// No edges between so many transactions.
+    /// Creates a graph without edges.
     pub fn new(transactions: usize) -> Edges {
         Edges { transactions: transactions as u32, nodes: transactions as u32, list: Vec::new() }
     }
 
-    /// `from` comes before `to`, unless they are one.
+    /// Adds an edge, unless it is a self-loop.
     pub fn add(&mut self, from: u32, to: u32, label: Dependency) {
         if from != to {
             self.list.push((from, Edge { to, label }));
@@ -90,8 +92,8 @@ impl Edges {
         self.nodes - 1
     }
 
-    /// Each reader comes before each writer of the same group other than itself. Both are pairs of a group and a transaction. O(n log n) for n
-    /// pairs; O(n) edges.
+    /// Makes each reader precede every other transaction among the writers of its group. Both arguments are (group,
+    /// transaction) pairs. O(n log n) time, O(n) edges.
     pub fn add_anti_dependencies(&mut self, mut readers: Vec<(u32, u32)>, mut writers: Vec<(u32, u32)>) {
         let of =
             |pairs: &[(u32, u32)]| pairs.iter().map(|(_, transaction)| *transaction).collect::<Vec<u32>>();
@@ -109,10 +111,10 @@ impl Edges {
         }
     }
 
-    /// Each of the `readers` comes before each of the `writers`, which are in order, other than itself.
+    /// Makes each reader precede every writer other than itself. `writers` must be sorted.
     ///
-    /// Each writer has two junctions. Those of the first row go on to the writers behind it, those of the second to the ones before it. So a
-    /// reader that is a writer reaches the others from its two neighbours.
+    /// Each writer gets two junctions: one chain leads to all later writers, the other to all earlier ones. A reader
+    /// that is also a writer links to its two neighbours.
     fn add_each_before_each(&mut self, readers: &[u32], writers: &[u32]) {
         const RW: Dependency = Dependency::ReadWrite;
         if readers.len() <= 1 || writers.len() <= 2 {
@@ -147,11 +149,11 @@ impl Edges {
         }
     }
 
-    /// The transactions of each process, in the order in which it executed them. One whose outcome its client does not know may take effect
-    /// after the next ones. O(n).
+    /// Adds process order. An indeterminate transaction may take effect after its successors, so it gets no outgoing
+    /// edge. O(n).
     pub fn add_order_of_processes(&mut self, transactions: &Transactions<'_>) {
         const ORDER: Dependency = Dependency::Process;
-        // By process, the junction behind all that it has completed.
+        // For each process, the junction that follows all its completed transactions.
         let mut completed: FxHashMap<&Process, u32> = FxHashMap::default();
         for transaction in transactions.with_effect() {
             let process = transactions.operations[transaction as usize].process();
@@ -170,10 +172,10 @@ impl Edges {
         }
     }
 
-    /// Each transaction before all that began after it had ended. O(n log n), for the ends are put in order; O(n) edges.
+    /// Adds real-time order. O(n log n) time, O(n) edges.
     pub fn add_order_of_real_time(&mut self, transactions: &Transactions<'_>) {
         const ORDER: Dependency = Dependency::Realtime;
-        // The junction behind all that has ended, and whether a transaction began behind it.
+        // The junction that follows all completed transactions, and whether an invocation follows it yet.
         let (mut latest, mut is_followed) = (None, false);
         for (_, has_ended, transaction) in transactions.moments(transactions.with_effect()) {
             match latest {
@@ -195,18 +197,19 @@ impl Edges {
         }
     }
 
-    /// Whether reads show that a transaction comes before another one. Only they show the order of writes, if keys hold lists.
+    /// Returns whether reads relate any two transactions. Write-write edges count only for lists, whose order comes
+    /// from reads.
     pub fn relate_transactions(&self, has_lists: bool) -> bool {
         let is_shown = |edge: &Edge| has_lists || edge.label != Dependency::WriteWrite;
         self.list.iter().any(|(_, edge)| edge.to < self.transactions && is_shown(edge))
     }
 
-    /// How many bytes the graph of these edges needs while it is made.
+    /// Returns the peak memory needed to build the graph.
     pub fn bytes(&self) -> usize {
         self.list.len() * (size_of::<(u32, Edge)>() + size_of::<Edge>()) + self.nodes as usize * 8
     }
 
-    /// The graph. The edges of a node keep their order. O(nodes + edges).
+    /// Builds the graph. Each node's edges keep their order. O(nodes + edges).
     pub fn into_graph(self) -> Graph {
         let mut starts = vec![0_u32; self.nodes as usize + 1];
         for (from, _) in &self.list {
@@ -226,33 +229,33 @@ impl Edges {
     }
 }
 
-/// A graph.
+/// An immutable graph.
 pub(super) struct Graph {
-    /// Nodes below this number are transactions, the others junctions.
+    /// Nodes below this number are transactions; the rest are junctions.
     pub transactions: u32,
-    /// By node, the position of its first edge; one more at the end.
+    /// The offset of each node's first edge, and the total at the end.
     starts: Vec<u32>,
     edges: Vec<Edge>,
 }
 
 impl Graph {
-    /// The number of nodes.
+    /// Returns the number of nodes.
     pub fn nodes(&self) -> u32 {
         self.starts.len() as u32 - 1
     }
 
-    /// The number of edges.
+    /// Returns the number of edges.
     pub fn size(&self) -> usize {
         self.edges.len()
     }
 
-    /// The edges that begin at `node`.
+    /// Returns the outgoing edges of `node`.
     pub fn edges_of(&self, node: u32) -> &[Edge] {
         let node = node as usize;
         &self.edges[self.starts[node] as usize..self.starts[node + 1] as usize]
     }
 
-    /// The strongly connected components of several nodes, each in order of nodes; in order of their first nodes.
+    /// Returns the strongly connected components with more than one node, each sorted, in order of their first nodes.
     pub fn cyclic_parts(&self) -> Vec<Vec<u32>> {
         let next = |node: u32, edge: &mut u32| {
             let to = self.edges_of(node).get(*edge as usize)?.to;
@@ -278,8 +281,8 @@ impl Graph {
         parts
     }
 
-    /// The part with these `nodes`, which are in order; they are numbered from 0. `numbers` has an element for each node of this graph, and
-    /// all are [`NONE`], as they are again afterwards. O(nodes + edges) of the part.
+    /// Returns the subgraph induced by the sorted `nodes`, renumbered from 0. `numbers` is scratch space with one
+    /// [`NONE`] per node, and is restored. Linear in the subgraph.
     pub fn part(&self, nodes: &[u32], numbers: &mut [u32]) -> Graph {
         for (number, &node) in (0..).zip(nodes) {
             numbers[node as usize] = number;
@@ -299,42 +302,42 @@ impl Graph {
     }
 }
 
-/// By node, the number of its strongly connected component. `next(node, position)` is the node behind the edge at a position, which it
-/// moves on; `None` behind the last edge.
+/// Returns the component ID of each node. `next(node, cursor)` returns the next successor and advances the cursor, or
+/// returns `None` at the end.
 pub(super) fn strongly_connected(nodes: u32, next: impl Fn(u32, &mut u32) -> Option<u32>) -> Vec<u32> {
     let mut found = vec![NONE; nodes as usize];
     let mut component = vec![NONE; nodes as usize];
-    // The earliest node that is known to be reached from a node, by when it was found.
-    let mut earliest = vec![0_u32; nodes as usize];
-    // Nodes that were found and have no component, and the way to the current node with the position among its edges.
-    let (mut open, mut way): (Vec<u32>, Vec<(u32, u32)>) = (Vec::new(), Vec::new());
+    // Tarjan's lowlink.
+    let mut lowlink = vec![0_u32; nodes as usize];
+    // Tarjan's stack, and the DFS stack with each node's edge cursor.
+    let (mut open, mut path): (Vec<u32>, Vec<(u32, u32)>) = (Vec::new(), Vec::new());
     let (mut number_found, mut components) = (0, 0);
     for root in 0..nodes {
         let mut entered = (found[root as usize] == NONE).then_some(root);
         loop {
             if let Some(node) = entered.take() {
                 found[node as usize] = number_found;
-                earliest[node as usize] = number_found;
+                lowlink[node as usize] = number_found;
                 number_found += 1;
                 open.push(node);
-                way.push((node, 0));
+                path.push((node, 0));
             }
-            let Some((node, edge)) = way.last_mut() else { break };
+            let Some((node, edge)) = path.last_mut() else { break };
             let node = *node;
             if let Some(to) = next(node, edge) {
                 if found[to as usize] == NONE {
                     entered = Some(to);
                 } else if component[to as usize] == NONE {
-                    earliest[node as usize] = earliest[node as usize].min(found[to as usize]);
+                    lowlink[node as usize] = lowlink[node as usize].min(found[to as usize]);
                 }
                 continue;
             }
-            way.pop();
-            if let Some((before, _)) = way.last() {
-                earliest[*before as usize] = earliest[*before as usize].min(earliest[node as usize]);
+            path.pop();
+            if let Some((before, _)) = path.last() {
+                lowlink[*before as usize] = lowlink[*before as usize].min(lowlink[node as usize]);
             }
-            if earliest[node as usize] == found[node as usize] {
-                // Everything that was found from here on, and has no component, is in the one of this node.
+            if lowlink[node as usize] == found[node as usize] {
+                // The stack down to this node is one component.
                 while let Some(member) = open.pop() {
                     component[member as usize] = components;
                     if member == node {
@@ -359,7 +362,7 @@ mod tests {
 
     use super::*;
 
-    /// A random graph of so many nodes, and its edges.
+    /// Returns a random graph and its edges.
     fn random(nodes: u32, edges: usize, seed: Seed) -> (Graph, Vec<(u32, u32)>) {
         let mut rng = seed.rng();
         let pairs: Vec<(u32, u32)> =
@@ -370,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cyclic_parts_are_those_that_petgraph_finds() {
+    fn components_match_petgraph() {
         for number in 0..2_000 {
             let nodes = 1 + number % 12;
             let (graph, pairs) = random(nodes, (number % 31) as usize, Seed(5).fork_index(u64::from(number)));
@@ -391,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cycle_of_a_million_nodes_needs_no_stack() {
+    fn a_long_cycle_does_not_overflow_the_stack() {
         let nodes = 1_000_000;
         let mut edges = Edges::new(nodes as usize);
         (0..nodes).for_each(|node| edges.add(node, (node + 1) % nodes, Dependency::WriteWrite));
@@ -403,7 +406,7 @@ mod tests {
         let (readers, writers) = ([0, 2, 3, 7], [2, 3, 4, 5]);
         let mut edges = Edges::new(8);
         let of_key = |transaction: u32| (1, transaction);
-        // Readers and writers of other keys are not related.
+        // Accesses to other keys must add no edges.
         let with_others = |own: [u32; 4]| own.into_iter().map(of_key).chain([(0, 1), (2, 6)]);
         edges.add_anti_dependencies(
             with_others(readers).collect(),

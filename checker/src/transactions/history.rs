@@ -1,12 +1,12 @@
-//! [`Transactions`]: the transactions of a history in flat lists, with dense numbers for transactions, keys and versions.
+//! The transactions of a history in flat arrays, with dense IDs for transactions, keys and versions.
 //!
-//! A **version** is a value under a key. Every value is written once, so a value names the transaction that wrote it. Of a list the last element
-//! names the version: each list is the one before it with one element more.
+//! A **version** is a value of a key. Each value is written once, so it identifies its writer. A list's version is
+//! identified by its last element.
 //!
-//! A transaction whose outcome is unknown counts only if somebody read what it wrote; otherwise it may never have taken effect. What it read is
-//! unknown. The same holds for what failed ones read.
+//! An indeterminate transaction counts only if another one read from it. The reads of indeterminate and failed
+//! transactions are unknown.
 //!
-//! One hash lookup for each micro-operation, so O(n); about 50 bytes for each.
+//! O(n): one hash lookup and about 50 bytes per micro-operation.
 
 use std::collections::hash_map::Entry;
 
@@ -21,33 +21,33 @@ use crate::models::{unknown_function, wrong_argument, wrong_result};
 /// No transaction, step or version.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// What a key held before the first transaction, as a version.
+/// The initial version of any key.
 pub(super) const INITIAL: u32 = u32::MAX - 1;
 
-/// The function of transactions.
+/// The `:f` of a transaction.
 const TXN: &str = "txn";
 
-/// What a transaction must look like.
+/// The expected shape, for error messages.
 const EXPECTED: &str = "micro-operations [[f key value] …]";
 
-/// So many transactions are loaded into the processor's cache at a time.
+/// Batch size for [`preload`].
 const PRELOADED: usize = 64;
 
-/// How a transaction ended.
+/// The outcome of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It took effect, and what it read is known.
+    /// It took effect, and its reads are known.
     Committed,
-    /// Its client does not know, but another transaction read what it wrote. It counts as having taken effect. If it has not, that read is G1a, which
-    /// only read-uncommitted allows: so no violation of that level may rest on it.
+    /// Indeterminate, but another transaction read from it, so it counts as having taken effect. If it did not, that
+    /// read is G1a, which only read uncommitted allows; so no violation of that level may depend on it.
     Observed,
-    /// It may have taken effect.
+    /// Indeterminate.
     Unknown,
     /// It did not take effect.
     Aborted,
 }
 
-/// What a micro-operation does.
+/// The kind of a micro-operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Read,
@@ -60,23 +60,23 @@ pub(super) enum Action {
 pub(super) struct Step<'h> {
     pub action: Action,
     pub key: u32,
-    /// What was read or written.
+    /// The value read or written.
     pub value: &'h Value,
-    /// The version that was read or made.
+    /// The version read or written.
     pub version: u32,
 }
 
-/// A value under a key.
+/// A value of a key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Version<'h> {
     pub key: u32,
-    /// The value; of a list the last element.
+    /// The value or, for a list, its last element.
     pub value: &'h Value,
-    /// The transaction that wrote it; [`NONE`] if no transaction did.
+    /// The transaction that wrote it, or [`NONE`].
     pub writer: u32,
-    /// The version that its writer had made of the same key before, or [`NONE`].
+    /// The same transaction's previous version of this key, or [`NONE`].
     pub previous: u32,
-    /// Whether its writer wrote to the same key again.
+    /// Whether the same transaction wrote this key again.
     pub is_intermediate: bool,
 }
 
@@ -86,12 +86,12 @@ impl<'h> Version<'h> {
     }
 }
 
-/// The longest list that was read from a key.
+/// The longest list read from a key.
 #[derive(Clone, Copy)]
 pub(super) struct LongestRead<'h> {
     pub reader: u32,
     pub list: &'h [Value],
-    /// Whether some list that was read from the key is not a beginning of this one.
+    /// Whether some list read from the key is not a prefix of this one.
     pub is_contradicted: bool,
 }
 
@@ -112,24 +112,24 @@ pub(super) struct Transactions<'h> {
     pub operations: Vec<Operation<'h>>,
     pub outcomes: Vec<Outcome>,
     pub keys: Vec<&'h Value>,
-    /// By key, what it held before the first transaction.
+    /// The initial value of each key.
     initial_values: Vec<Value>,
-    /// By key, if keys hold lists. Lists are compared while they are in the cache anyway.
+    /// Indexed by key; empty for registers. Computed during parsing, while the lists are in the CPU cache.
     pub longest_reads: Vec<LongestRead<'h>>,
     pub versions: Vec<Version<'h>>,
     steps: Vec<Step<'h>>,
-    /// By transaction, the position of its first step; one more at the end.
+    /// The offset of each transaction's first step, and the total at the end.
     first_steps: Vec<u32>,
     key_numbers: FxHashMap<&'h Value, u32>,
-    /// By key. A history works on few keys at a time, so their tables stay in the cache, as one table for all keys would not.
+    /// One table per key: a history uses few keys at a time, so these stay in the CPU cache.
     version_numbers: Vec<FxHashMap<Value, u32>>,
 }
 
 impl<'h> Transactions<'h> {
-    /// Reads the micro-operations of `operations`. `initial` is what keys held before the first transaction.
+    /// Parses the micro-operations of `operations` and resolves the versions read.
     ///
     /// # Errors
-    /// If an operation is not a transaction on such data, or a value was written twice under one key.
+    /// Fails if an operation is not a transaction of this data model, or a value is written twice to one key.
     pub fn read(
         data: DataModel,
         operations: Vec<Operation<'h>>,
@@ -137,14 +137,14 @@ impl<'h> Transactions<'h> {
     ) -> Result<Transactions<'h>, ModelError> {
         let mut transactions = Transactions::read_steps(data, operations, initial)?;
         transactions.order_own_writes();
-        transactions.name_versions_read();
+        transactions.resolve_reads();
         Ok(transactions)
     }
 
-    /// The same, but some versions that were read are not yet known. This is enough to know whether these are transactions on such data.
+    /// Like [`Transactions::read`], but leaves some reads unresolved. This suffices to detect the data model.
     ///
     /// # Errors
-    /// Those of [`Transactions::read`].
+    /// See [`Transactions::read`].
     pub fn read_steps(
         data: DataModel,
         operations: Vec<Operation<'h>>,
@@ -206,7 +206,7 @@ impl<'h> Transactions<'h> {
                 self.longest_reads[key as usize].compare(transaction, elements(value).unwrap_or_default());
             }
             let version = match action {
-                // Now the value is in the cache, and mostly its writer came before.
+                // Resolve it now if possible: the value is in the CPU cache, and its writer usually came earlier.
                 Action::Read => self.shown(key, value).map_or(INITIAL, |shown| {
                     self.version_numbers[key as usize].get(shown).copied().unwrap_or(NONE)
                 }),
@@ -230,7 +230,7 @@ impl<'h> Transactions<'h> {
         number
     }
 
-    /// The version that `transaction` makes with this write.
+    /// Returns the version that this write creates.
     fn write(
         &mut self,
         key: u32,
@@ -263,7 +263,7 @@ impl<'h> Transactions<'h> {
                     let event = operations[*writer as usize].invoke_index();
                     return Err(twice(format!("event {event} writes")));
                 }
-                // A second attempt after one that failed.
+                // A retry of a failed transaction.
                 if is_aborted(*writer) {
                     *writer = transaction;
                 }
@@ -272,14 +272,14 @@ impl<'h> Transactions<'h> {
         }
     }
 
-    /// Finds the order of the writes of each transaction to one key.
+    /// Links each transaction's successive writes to a key.
     fn order_own_writes(&mut self) {
-        // By key, the transaction that wrote to it last, and the version.
+        // The last writer and version of each key.
         let mut written = vec![(NONE, NONE); self.keys.len()];
         for transaction in 0..self.outcomes.len() as u32 {
             for position in self.positions(transaction) {
                 let Step { action, key, version, .. } = self.steps[position];
-                // Another attempt may have written the same value.
+                // Another attempt may own this version.
                 if action == Action::Read || self.versions[version as usize].writer != transaction {
                     continue;
                 }
@@ -293,8 +293,8 @@ impl<'h> Transactions<'h> {
         }
     }
 
-    /// Finds out which version each read returned.
-    fn name_versions_read(&mut self) {
+    /// Resolves the version of each read.
+    fn resolve_reads(&mut self) {
         for position in 0..self.steps.len() {
             let Step { action, key, value, version } = self.steps[position];
             if action == Action::Write || version == INITIAL {
@@ -308,7 +308,7 @@ impl<'h> Transactions<'h> {
         }
     }
 
-    /// The value that names the version which a read of `key` returned; `None` for the initial one.
+    /// Returns the value that identifies the version read, or `None` for the initial version.
     fn shown(&self, key: u32, read: &'h Value) -> Option<&'h Value> {
         match self.data {
             DataModel::ListAppend => elements(read)?.last(),
@@ -316,7 +316,8 @@ impl<'h> Transactions<'h> {
         }
     }
 
-    /// The version of `key` with this value, which a committed transaction read: so its writer is [`Outcome::Observed`], if nothing else is known.
+    /// Returns the version with this value, which a committed transaction read. An indeterminate writer becomes
+    /// [`Outcome::Observed`].
     pub fn observe(&mut self, key: u32, value: &'h Value) -> u32 {
         let next = self.versions.len() as u32;
         let version = *self.version_numbers[key as usize].entry(value.clone()).or_insert(next);
@@ -336,8 +337,8 @@ impl<'h> Transactions<'h> {
         }
     }
 
-    /// Frees what only [`Transactions::observe`] needs.
-    pub fn forget_numbers(&mut self) {
+    /// Frees the lookup tables. [`Transactions::observe`] must not be called afterwards.
+    pub fn free_lookup_tables(&mut self) {
         self.key_numbers = FxHashMap::default();
         self.version_numbers = Vec::new();
     }
@@ -347,29 +348,29 @@ impl<'h> Transactions<'h> {
         self.first_steps[transaction] as usize..self.first_steps[transaction + 1] as usize
     }
 
-    /// The micro-operations of a transaction, in their order; those that read only if it committed.
+    /// Returns a transaction's micro-operations in order. Reads are included only if it committed.
     pub fn steps(&self, transaction: u32) -> &[Step<'h>] {
         &self.steps[self.positions(transaction)]
     }
 
-    /// Whether the client of a transaction was told that it committed.
+    /// Returns whether the commit was acknowledged.
     pub fn is_committed(&self, transaction: u32) -> bool {
         self.outcomes[transaction as usize] == Outcome::Committed
     }
 
-    /// Whether a transaction committed, or was [observed](Outcome::Observed).
+    /// Returns whether a transaction committed or was [observed](Outcome::Observed).
     pub fn took_effect(&self, transaction: u32) -> bool {
         let outcome = self.outcomes.get(transaction as usize);
         matches!(outcome, Some(Outcome::Committed | Outcome::Observed))
     }
 
-    /// The transactions that [took effect](Self::took_effect), in order of invocation.
+    /// Returns the transactions that [took effect](Self::took_effect), in order of invocation.
     pub fn with_effect(&self) -> impl Iterator<Item = u32> {
         (0..self.outcomes.len() as u32).filter(move |transaction| self.took_effect(*transaction))
     }
 
-    /// The moments at which these transactions began and, if their clients know it, ended, in order: each with whether it is an end. At one moment
-    /// the beginnings come first: intervals are closed. O(n log n).
+    /// Returns the sorted (time, is a completion, transaction) events of these transactions. Only committed ones have a
+    /// completion. At a tie, invocations come first. O(n log n).
     pub fn moments(&self, transactions: impl Iterator<Item = u32>) -> Vec<(u64, bool, u32)> {
         let mut moments = Vec::new();
         for transaction in transactions {
@@ -383,11 +384,10 @@ impl<'h> Transactions<'h> {
         moments
     }
 
-    /// Pairs of these transactions of which the first ended before the second began, without those that follow from others. O(n log n + n · c) for n
-    /// transactions, of which c are concurrent.
+    /// Returns the transitive reduction of real-time order on these transactions. O(n log n + n · c) for concurrency c.
     pub fn in_real_time(&self, transactions: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
         let mut pairs = Vec::new();
-        // What has ended, but for what ended before another one of these began.
+        // The completed transactions that precede no other completed one.
         let mut latest: Vec<(u64, u32)> = Vec::new();
         for (at, has_ended, transaction) in self.moments(transactions) {
             if has_ended {
@@ -401,13 +401,13 @@ impl<'h> Transactions<'h> {
         pairs
     }
 
-    /// The transaction that made a version, if one did that took effect.
+    /// Returns the writer of a version, if it took effect.
     pub fn writer(&self, version: u32) -> Option<u32> {
         let writer = self.versions.get(version as usize)?.writer;
         self.took_effect(writer).then_some(writer)
     }
 
-    /// About how many bytes this holds.
+    /// Returns the approximate memory in use.
     pub fn bytes(&self) -> usize {
         let of_version = size_of::<Version<'_>>() + 2 * size_of::<(Value, u32)>();
         self.steps.len() * size_of::<Step<'_>>()
@@ -416,8 +416,8 @@ impl<'h> Transactions<'h> {
     }
 }
 
-/// Loads the values of `operations` into the processor's cache, one level of nesting after the other. Loads of one level do not depend on each other,
-/// so they overlap; a walk through one transaction waits for each.
+/// Prefetches the values of `operations`, one nesting level at a time. Loads within a level are independent and
+/// overlap, whereas walking one transaction stalls on each.
 fn preload(operations: &[Operation<'_>]) {
     let results = operations.iter().map(|operation| match operation.completion() {
         Completion::Ok { value, .. } => value,
@@ -425,7 +425,7 @@ fn preload(operations: &[Operation<'_>]) {
     });
     let results: Vec<&Value> = results.collect();
     let mut level: Vec<&[Value]> = results.into_iter().filter_map(Value::as_sequence).collect();
-    // Transactions have steps, and steps have lists.
+    // Two levels: steps, then lists.
     for _ in 0..2 {
         let values: Vec<&Value> = level.iter().flat_map(|values| values.iter()).collect();
         let nested: Vec<&Value> =
@@ -435,7 +435,7 @@ fn preload(operations: &[Operation<'_>]) {
     std::hint::black_box(level.iter().filter(|list| list.last().is_some_and(Value::is_nil)).count());
 }
 
-/// By operation, the number of its process; and the number of processes.
+/// Returns the session ID of each operation, and the number of sessions.
 pub(super) fn sessions_of(operations: &[Operation<'_>]) -> (Vec<u32>, usize) {
     let mut numbers: FxHashMap<&Process, u32> = FxHashMap::default();
     let mut sessions = Vec::with_capacity(operations.len());
@@ -446,7 +446,7 @@ pub(super) fn sessions_of(operations: &[Operation<'_>]) -> (Vec<u32>, usize) {
     (sessions, numbers.len())
 }
 
-/// The moment at which an operation ended, or the last one, if its outcome is unknown.
+/// Returns the completion time of a successful operation, and otherwise `u64::MAX`.
 pub(super) fn end_of(operation: &Operation<'_>) -> u64 {
     match operation.completion() {
         Completion::Ok { .. } => operation.completed_at().unwrap_or(u64::MAX),
@@ -454,12 +454,12 @@ pub(super) fn end_of(operation: &Operation<'_>) -> u64 {
     }
 }
 
-/// The elements of a list; none of nil.
+/// Returns the elements of a list. Nil is the empty list.
 pub(super) fn elements(list: &Value) -> Option<&[Value]> {
     if list.is_nil() { Some(&[]) } else { list.as_sequence() }
 }
 
-/// What `key` held before the first transaction.
+/// Returns the initial value of `key`.
 pub(super) fn initial_value(initial: &Initial, key: &Value) -> Value {
     match initial {
         Initial::Value(Value::Map(entries)) => {

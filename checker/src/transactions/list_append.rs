@@ -1,16 +1,16 @@
-//! The order of the versions of lists that transactions append to.
+//! Infers version orders and dependencies for list-append histories.
 //!
-//! Each list that is read shows the order of all appends to its key so far, so the longest one shows that of all keys that others may have read
-//! (Kingsbury and Alvaro 2020). Every other list must be a beginning of it. What no list shows comes behind all that the longest shows. Among
-//! such appends the order is unknown, but any order without a cycle will do: if nothing is wrong with the lists themselves, the transactions
-//! are serializable if and only if the graph has no cycle. For levels that allow some cycles, see [`super::decider`].
+//! The longest list read from a key shows the order of all observed appends to it (Kingsbury and Alvaro 2020). Every
+//! other read must be a prefix of it. Unobserved appends follow all observed ones, in any order that creates no cycle.
+//! So if the lists themselves are consistent, the history is serializable if and only if the graph is acyclic. For
+//! levels that allow some cycles, see [`super::decider`].
 //!
-//! A transaction appends one element after the other. A list that shows the later one without the earlier one before it contradicts that, whatever
-//! the isolation level.
+//! A list that shows a transaction's later append without its earlier one before it violates every level.
 //!
-//! Elements that no transaction appended were there before the first one, if that is possible: then every list begins with all of them.
+//! If the initial state is unknown, elements that no transaction appended are taken to be initial, and every read must
+//! start with all of them.
 //!
-//! O(n) for n elements in all lists that were read.
+//! O(n) in the total length of the lists read.
 
 use std::ops::Range;
 
@@ -23,31 +23,32 @@ use super::findings::Findings;
 use super::graph::{Dependency, Edges};
 use super::history::{Action, INITIAL, LongestRead, NONE, Outcome, Step, Transactions, Version, elements};
 
-/// In place of the place of a version: only lists that contradict the longest one show it.
+/// The position of a version that appears only in reads that contradict the longest one.
 const UNCLEAR: u32 = u32::MAX - 1;
 
-/// The order of the versions of all keys.
+/// The version order of all keys.
 pub(super) struct Lists {
-    /// The transactions that appended and took effect, one key behind the other.
+    /// The appenders that took effect, in version order, concatenated by key.
     order: Vec<u32>,
-    /// By key, the place of its first append in `order`; one more at the end.
+    /// The offset of each key in `order`, and the total at the end.
     starts: Vec<u32>,
-    /// By version, the place in `order` behind it; [`NONE`] if no read shows it.
-    behind: Vec<u32>,
+    /// For each version, the index in `order` just after it; [`NONE`] if no read shows it.
+    after: Vec<u32>,
 }
 
-/// The longest list that was read from a key, and what is known of its elements.
+/// The longest list read from a key, with facts about its elements.
 #[derive(Clone, Copy)]
 struct Longest<'h> {
     read: LongestRead<'h>,
-    /// The number of elements that were there before the first transaction.
+    /// Number of initial elements.
     initial: usize,
-    /// The position and the version of the first element that a failed transaction appended.
+    /// Position and version of the first element from a failed transaction.
     aborted: Option<(usize, u32)>,
 }
 
 impl Lists {
-    /// Finds the order. What is wrong with the lists goes to `findings`. Before the first transaction, lists were empty if `is_initial_known`.
+    /// Infers the version order and records anomalies of the lists in `findings`. Lists start empty if
+    /// `is_initial_known`.
     pub fn infer(
         transactions: &mut Transactions<'_>,
         is_initial_known: bool,
@@ -57,71 +58,72 @@ impl Lists {
         let mut longest: Vec<_> = reads.map(|&read| Longest { read, initial: 0, aborted: None }).collect();
         let versions = versions_of(&mut longest, transactions, is_initial_known, findings);
         let unclear = check_reads(&longest, transactions, findings);
-        let mut lists = Lists { order: Vec::new(), starts: vec![0], behind: Vec::new() };
-        lists.behind = vec![NONE; transactions.versions.len()];
+        let mut lists = Lists { order: Vec::new(), starts: vec![0], after: Vec::new() };
+        lists.after = vec![NONE; transactions.versions.len()];
         for versions in &versions {
             find_dirty_updates(versions, transactions, findings);
             for &version in versions {
                 lists.order.extend(transactions.writer(version));
-                lists.behind[version as usize] = lists.order.len() as u32;
+                lists.after[version as usize] = lists.order.len() as u32;
             }
             lists.starts.push(lists.order.len() as u32);
         }
         for version in unclear {
-            let behind = &mut lists.behind[version as usize];
-            if *behind == NONE {
-                *behind = UNCLEAR;
+            let after = &mut lists.after[version as usize];
+            if *after == NONE {
+                *after = UNCLEAR;
             }
         }
         lists
     }
 
-    /// The places of a key in `order`.
+    /// Returns the range of a key in `order`.
     fn places_of(&self, key: u32) -> Range<usize> {
         self.starts[key as usize] as usize..self.starts[key as usize + 1] as usize
     }
 
-    /// The transactions that appended to a key, in the order that the lists show.
+    /// Returns the appenders of a key in version order.
     pub fn writers(&self, key: u32) -> &[u32] {
         &self.order[self.places_of(key)]
     }
 
-    /// The place behind what a read shows.
-    fn behind(&self, read: &Step<'_>) -> usize {
+    /// Returns the index in `order` just after the last element of a read.
+    fn after(&self, read: &Step<'_>) -> usize {
         match read.version {
             INITIAL => self.places_of(read.key).start,
-            version => self.behind[version as usize] as usize,
+            version => self.after[version as usize] as usize,
         }
     }
 
-    /// The transaction that appended the last element which `reader` read, but for its own at the end; [`INITIAL`] if there is none.
+    /// Returns the appender of the last element of a read that is not `reader`'s own, or [`INITIAL`].
     pub fn last_shown(&self, reader: u32, read: &Step<'_>) -> u32 {
-        let shown = &self.order[self.places_of(read.key).start..self.behind(read)];
+        let shown = &self.order[self.places_of(read.key).start..self.after(read)];
         shown.iter().rev().copied().find(|writer| *writer != reader).unwrap_or(INITIAL)
     }
 
-    /// The transactions whose appends are known to come before this one, in order.
+    /// Returns the transactions whose appends are known to precede this one, in order.
     pub fn before(&self, append: &Step<'_>) -> &[u32] {
         let known = self.writers(append.key);
-        let place = match self.behind[append.version as usize] {
+        let place = match self.after[append.version as usize] {
             UNCLEAR => 0,
             NONE => known.len(),
-            behind => behind as usize - 1 - self.places_of(append.key).start,
+            after => after as usize - 1 - self.places_of(append.key).start,
         };
         &known[..place]
     }
 
-    /// Adds what follows from the order and from what was read. O(steps).
+    /// Adds the data dependencies. O(steps).
     pub fn add_dependencies(
         &self,
         transactions: &Transactions<'_>,
         edges: &mut Edges,
         findings: &mut Findings,
     ) {
-        // By key: who read the last version that is known, and who appended what no read shows.
+        // (key, transaction) for reads of the last known version, and for unobserved appends.
         let mut readers: Vec<(u32, u32)> = Vec::new();
         let mut unread: Vec<(u32, u32)> = Vec::new();
-        // An append comes behind the one before it. If that one may have failed, also behind the last one that did not: by key and place.
+        // An append follows its predecessor. If that is indeterminate, it also follows the last committed one, cached
+        // here by key and position.
         let mut last_committed: FxHashMap<(u32, usize), Option<u32>> = FxHashMap::default();
         let mut add_append = |writer: u32, append: &Step<'_>, edges: &mut Edges| {
             let Some((&last, earlier)) = self.before(append).split_last() else { return };
@@ -139,7 +141,7 @@ impl Lists {
             for step in transactions.steps(transaction) {
                 if step.action == Action::Write {
                     add_append(transaction, step, edges);
-                    if self.behind[step.version as usize] == NONE {
+                    if self.after[step.version as usize] == NONE {
                         unread.push((step.key, transaction));
                     }
                     continue;
@@ -147,10 +149,10 @@ impl Lists {
                 if let Some(writer) = transactions.writer(step.version) {
                     edges.add(writer, transaction, Dependency::WriteRead);
                 }
-                let (known, behind) = (self.places_of(step.key), self.behind(step));
-                if known.contains(&behind) {
-                    edges.add(transaction, self.order[behind], Dependency::ReadWrite);
-                } else if behind == known.end {
+                let (known, after) = (self.places_of(step.key), self.after(step));
+                if known.contains(&after) {
+                    edges.add(transaction, self.order[after], Dependency::ReadWrite);
+                } else if after == known.end {
                     readers.push((step.key, transaction));
                 }
             }
@@ -163,8 +165,8 @@ impl Lists {
 
 impl VersionOrder for Lists {
     fn precedes(&self, earlier: u32, later: u32) -> bool {
-        let behind = |version: u32| self.behind.get(version as usize).copied();
-        match (behind(earlier), behind(later)) {
+        let after = |version: u32| self.after.get(version as usize).copied();
+        match (after(earlier), after(later)) {
             (_, None | Some(UNCLEAR)) | (Some(NONE | UNCLEAR), _) => false,
             (None, _) => earlier == INITIAL,
             (Some(_), Some(NONE)) => true,
@@ -173,7 +175,7 @@ impl VersionOrder for Lists {
     }
 }
 
-/// By key, the versions that the longest list shows, each once.
+/// Returns the distinct versions in the longest list of each key.
 fn versions_of<'h>(
     longest: &mut [Longest<'h>],
     transactions: &mut Transactions<'h>,
@@ -181,12 +183,12 @@ fn versions_of<'h>(
     findings: &mut Findings,
 ) -> Vec<Vec<u32>> {
     let mut all = Vec::with_capacity(longest.len());
-    // By version, whether the list of its key has it already.
+    // Whether each version has appeared in its list yet.
     let mut is_shown = vec![false; transactions.versions.len()];
     for (key, longest) in (0..).zip(longest) {
         let LongestRead { reader, list, .. } = longest.read;
         let mut versions: Vec<u32> = Vec::with_capacity(list.len());
-        let mut is_behind_appends = is_initial_known;
+        let mut is_after_appends = is_initial_known;
         for (position, element) in list.iter().enumerate() {
             let version = transactions.observe(key, element);
             is_shown.resize(transactions.versions.len(), false);
@@ -197,8 +199,8 @@ fn versions_of<'h>(
             let has = |previous: u32| is_shown[previous as usize];
             check_order_of_steps(transactions, reader, version, has, findings);
             if transactions.versions[version as usize].writer != NONE {
-                is_behind_appends = true;
-            } else if is_behind_appends {
+                is_after_appends = true;
+            } else if is_after_appends {
                 add_element(transactions, Anomaly::GarbageRead, reader, version, findings);
             } else {
                 longest.initial = position + 1;
@@ -218,7 +220,7 @@ fn is_aborted(transactions: &Transactions<'_>, version: u32) -> bool {
     transactions.outcomes.get(writer as usize) == Some(&Outcome::Aborted)
 }
 
-/// Compares each list that was read with the longest one of its key. The result is what those show that contradict it.
+/// Compares each read with the longest list of its key. Returns the versions in the reads that contradict it.
 fn check_reads<'h>(
     longest: &[Longest<'h>],
     transactions: &mut Transactions<'h>,
@@ -228,7 +230,7 @@ fn check_reads<'h>(
     for transaction in transactions.with_effect() {
         for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
             let longest = &longest[step.key as usize];
-            // Most keys: their lists need not be loaded from memory again.
+            // The common case: avoid loading the list from memory again.
             if !longest.read.is_contradicted && longest.initial == 0 && longest.aborted.is_none() {
                 continue;
             }
@@ -236,9 +238,9 @@ fn check_reads<'h>(
                 (elements(step.value).unwrap_or_default(), &longest.read.list[..longest.initial]);
             if !list.starts_with(initial) {
                 findings.add(transactions, Anomaly::GarbageRead, || {
-                    let (key, list) = (transactions.keys[step.key as usize], in_words(list));
-                    let (other, initial) = (longest.read.reader, in_words(initial));
-                    let longest = in_words(longest.read.list);
+                    let (key, list) = (transactions.keys[step.key as usize], format_list(list));
+                    let (other, initial) = (longest.read.reader, format_list(initial));
+                    let longest = format_list(longest.read.list);
                     let what = format!("T1 read {list} from key {key}, but T2 read {longest}");
                     (vec![transaction, other], format!("{what}, and no transaction appended {initial}"))
                 });
@@ -256,7 +258,7 @@ fn check_reads<'h>(
         let Longest { read: LongestRead { reader: other, list: longest, .. }, initial, .. } =
             longest[key as usize];
         findings.add(transactions, Anomaly::IncompatibleOrder, || {
-            let (key, list, longest) = (transactions.keys[key as usize], in_words(list), in_words(longest));
+            let (key, list, longest) = (transactions.keys[key as usize], format_list(list), format_list(longest));
             (vec![reader, other], format!("T1 read {list} from key {key}, but T2 read {longest}"))
         });
         let mut shown: FxHashSet<u32> = FxHashSet::default();
@@ -278,8 +280,8 @@ fn check_reads<'h>(
     unclear
 }
 
-/// Compares the place of an element with that of the one which the same transaction had appended before. `has` says whether the list has a version
-/// so far.
+/// Checks that an element follows the same transaction's previous append. `has` says whether a version appeared earlier
+/// in the list.
 fn check_order_of_steps(
     transactions: &Transactions<'_>,
     reader: u32,
@@ -288,7 +290,7 @@ fn check_order_of_steps(
     findings: &mut Findings,
 ) {
     let Version { key, value, writer, previous, .. } = transactions.versions[version as usize];
-    // Of what failed, any part may be left.
+    // A failed transaction may leave any subset of its appends.
     if previous == NONE || !transactions.took_effect(writer) || has(previous) {
         return;
     }
@@ -305,11 +307,11 @@ fn check_order_of_steps(
     });
 }
 
-fn in_words(list: &[Value]) -> String {
+fn format_list(list: &[Value]) -> String {
     brief(&Value::vector(list.to_vec()))
 }
 
-/// Adds a case of an element that a list should not have, or not twice.
+/// Records a garbage or duplicate element.
 fn add_element(
     transactions: &Transactions<'_>,
     anomaly: Anomaly,
@@ -334,7 +336,7 @@ fn add_aborted_read(transactions: &Transactions<'_>, reader: u32, version: u32, 
     });
 }
 
-/// Finds elements of transactions that succeeded behind those of failed ones. Those of unknown outcome do not count.
+/// Finds committed appends that follow those of failed transactions. Indeterminate ones are ignored.
 fn find_dirty_updates(versions: &[u32], transactions: &Transactions<'_>, findings: &mut Findings) {
     let mut failed: Option<u32> = None;
     for &version in versions {

@@ -1,24 +1,26 @@
-//! [`Isolation`]: which isolation levels do the transactions of a history satisfy?
+//! Checks the isolation level of a transactional history.
 //!
-//! Transactions append to lists or write to registers, each value once ([`DataModel`]). So every read names the transactions whose effects it
-//! shows. From this follows which transaction came before which: a graph. A cycle in it is an anomaly, and each anomaly violates some levels. This
-//! is the method of Elle (Kingsbury and Alvaro, "Elle: inferring isolation anomalies from experimental observations", VLDB 2020), over the
-//! definitions of Adya 1999, and with its names.
+//! Transactions append to lists or write to registers, and each value is written once ([`DataModel`]). Every read
+//! therefore identifies the transactions whose effects it observed, which gives a dependency graph. A cycle in the
+//! graph is an anomaly, and each anomaly violates some levels. This is the method of Elle (Kingsbury and Alvaro, "Elle:
+//! inferring isolation anomalies from experimental observations", VLDB 2020), with the definitions of Adya 1999 and
+//! Elle's names.
 //!
-//! Every anomaly that is found is one. Lists show the order of their values, so without an anomaly the transactions satisfy serializability, or
-//! strict serializability if that was asked for. Registers show it only in part, and levels below these need more than cycles: what no anomaly
-//! decides, `decider` does. If values are written more than once, [`AnomaliesFirst`] searches for an order of all transactions.
+//! Every reported anomaly is real. Lists reveal their version order, so for them the absence of anomalies proves
+//! (strict) serializability. Registers reveal it only in part, and weaker levels need more than cycles; `decider`
+//! settles those cases. If values are not unique, [`AnomaliesFirst`] falls back to a linearizability search.
 //!
-//! O(n log n) for serializable transactions on lists, whatever the concurrency.
+//! O(n log n) for serializable list histories, at any concurrency.
 //!
-//! - `history` reads the transactions into flat lists; `within` checks what each did by itself.
-//! - `list_append` and `rw_register` find the order of the values of each key, and what depends on what.
-//! - `graph` has the graph, `cycles` finds the worst cycles of it.
-//! - `anomalies` and [`consistency`] are the tables of anomalies and levels; `findings` and `explain` make the verdict of it.
-//! - `counterexample` finds a small part of a history that is wrong by itself.
+//! - `history` flattens the transactions; `within` checks each one by itself.
+//! - `list_append` and `rw_register` infer version orders and dependencies.
+//! - `graph` is the dependency graph; `cycles` finds its most severe cycles.
+//! - `anomalies` and [`consistency`] are the tables of anomalies and levels; `findings` and `explain` build the
+//!   verdict.
+//! - `counterexample` reduces an invalid history to a small one.
 //!
-//! [`sessions`] decides on guarantees for single reads and writes. `accesses`, `seen`, `contradiction`, `polygraph` and `sequence`, which it shares with the
-//! decider, and `real_time` know only which operation read what which other one wrote.
+//! [`sessions`] checks session guarantees for single reads and writes. It shares `accesses`, `seen`, `contradiction`,
+//! `sequence` and `polygraph` with the decider. Those and `real_time` work only on the reads-from relation.
 
 mod accesses;
 mod anomalies;
@@ -62,7 +64,7 @@ use crate::model::ModelError;
 use crate::models::{ModelChoiceError, wrong_initial};
 use crate::verdict::CheckVerdict;
 
-/// What the keys hold, and what transactions do to them.
+/// The type of the values, and the micro-operations on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataModel {
     /// Lists: `[[:append x 1] [:r x [1]]]`.
@@ -72,10 +74,10 @@ pub enum DataModel {
 }
 
 impl DataModel {
-    /// Both.
+    /// All data models.
     pub const ALL: [DataModel; 2] = [DataModel::ListAppend, DataModel::RwRegister];
 
-    /// The name on the command line, as in Elle.
+    /// Returns the name on the command line, as in Elle.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -84,7 +86,7 @@ impl DataModel {
         }
     }
 
-    /// One line for `--help`.
+    /// Returns a one-line description for `--help`.
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {
@@ -97,14 +99,14 @@ impl DataModel {
         }
     }
 
-    /// The one with this name.
+    /// Looks up a data model by name.
     #[must_use]
     pub fn named(name: &str) -> Option<DataModel> {
         DataModel::ALL.into_iter().find(|data| data.name() == name)
     }
 
-    /// The first one of `among` that all operations of a history mean, if they are transactions that write each value once. Without a write, what they
-    /// read decides. Of each independent key, only the first `looked_at` operations count.
+    /// Returns the first data model in `among` under which all operations are transactions with unique writes. Only the
+    /// first `looked_at` operations of each independent key are examined.
     #[must_use]
     pub fn meant_by(history: &History, among: &[DataModel], looked_at: usize) -> Option<DataModel> {
         let groups = history.by_key();
@@ -118,7 +120,8 @@ impl DataModel {
         among.iter().copied().find(is_meant).filter(|_| !groups.is_empty())
     }
 
-    /// Why the transactions of a history are of neither: as those on lists if they append, else as those on registers.
+    /// Returns why the history fits no data model: the error for lists if it has appends, otherwise the one for
+    /// registers.
     #[must_use]
     pub fn obstacle(history: &History) -> Option<ModelError> {
         let is_append = |step| matches!(DataModel::ListAppend.parts(step), Some((Action::Write, ..)));
@@ -130,7 +133,7 @@ impl DataModel {
         })
     }
 
-    /// What a micro-operation does, to which key, and the value that it has.
+    /// Parses a micro-operation into its action, key and value.
     fn parts(self, step: &Value) -> Option<(Action, &Value, &Value)> {
         let (f, key, value) = match step.as_sequence()? {
             [f, key] => (f, key, &Value::Nil),
@@ -145,7 +148,7 @@ impl DataModel {
         Some((action, key, value))
     }
 
-    /// What a transaction does that changes a key.
+    /// Returns the name of the writing micro-operation.
     fn verb(self) -> &'static str {
         match self {
             DataModel::ListAppend => "append",
@@ -154,19 +157,19 @@ impl DataModel {
     }
 }
 
-/// What helps if something runs out.
+/// Appended to the reason when the budget runs out.
 const ADVICE: &str = "raise --check-time-limit, or check a shorter history";
 
-/// The checker `isolation`.
+/// The `isolation` checker.
 #[derive(Clone, Debug)]
 pub struct Isolation {
-    /// What the keys hold.
+    /// The data model.
     pub data: DataModel,
-    /// The level that the transactions must satisfy.
+    /// The required isolation level.
     pub level: Level,
-    /// What the keys held before the first transaction. Lists were empty, or what they held is unknown.
+    /// The initial state. Lists must be empty or unknown.
     pub initial: Initial,
-    /// What is assumed of single registers.
+    /// The assumption used to infer the version order of registers.
     pub assumption: Assumption,
 }
 
@@ -174,29 +177,29 @@ impl Isolation {
     /// The name of this checker.
     pub const NAME: &'static str = "isolation";
 
-    /// The statistic that names a value which no transaction wrote, if the initial values are not known.
+    /// Name of the statistic that shows a value which no transaction wrote, and which was taken to be initial.
     pub const HELD_BEFORE: &'static str = "held-before";
 
-    /// Whether transactions on such data are strictly serializable, if nothing was there before.
+    /// Returns a check for strict serializability, starting from an empty database.
     #[must_use]
     pub fn of(data: DataModel) -> Isolation {
         let initial = Initial::Value(Value::Nil);
         Isolation { data, level: Level::default(), initial, assumption: Assumption::default() }
     }
 
-    /// The orders besides that of the data which the level asks for.
+    /// Returns the orders that the level requires cycles to respect.
     fn orders(&self) -> Vec<Order> {
-        let includes = |name| self.level.included().contains(Level::of_table(name));
+        let includes = |name| self.level.included().contains(Level::expect_named(name));
         let mut orders = vec![Order::Data];
         orders.extend(includes("strong-session-read-uncommitted").then_some(Order::Process));
         orders.extend(includes("strong-read-uncommitted").then_some(Order::Realtime));
         orders
     }
 
-    /// What the database of an independent key held.
+    /// Returns the initial state of the database under an independent key.
     ///
     /// # Errors
-    /// If these are lists that were not empty.
+    /// Fails if lists are not initially empty.
     fn initial_of(&self, key: Option<&Value>) -> Result<Initial, ModelChoiceError> {
         let initial = self.initial.under(key);
         match &initial {
@@ -210,7 +213,7 @@ impl Isolation {
         }
     }
 
-    /// Looks for anomalies. The result is the order of the values, if they are in lists.
+    /// Records all anomalies in `findings`. Returns the version order if the values are lists.
     fn find_anomalies(
         &self,
         transactions: &mut Transactions<'_>,
@@ -235,9 +238,9 @@ impl Isolation {
         }
         let mut edges = Edges::new(transactions.operations.len());
         if let Some(lists) = &lists {
-            // The graph needs the memory.
+            // Free memory for the graph.
             drop(accesses);
-            transactions.forget_numbers();
+            transactions.free_lookup_tables();
             lists.add_dependencies(transactions, &mut edges, findings);
             self.find_cycles(transactions, lists, edges, findings, meter)?;
         } else {
@@ -260,10 +263,10 @@ impl Isolation {
         meter: &Meter<'_>,
     ) -> Result<(), Exhausted> {
         meter.check_time()?;
-        // The order of processes and of real time relates all transactions, whatever they did.
+        // Test this before adding process and real-time edges, which relate all transactions.
         findings.is_related |= edges.relate_transactions(self.data == DataModel::ListAppend);
         let orders = self.orders();
-        // Behind those of the data, which are found first and say more.
+        // Data edges come first, so that cycles prefer them: they are more informative.
         if orders.contains(&Order::Process) {
             edges.add_order_of_processes(transactions);
         }
@@ -288,7 +291,7 @@ impl Checker for Isolation {
         Self::NAME
     }
 
-    /// Independent keys are databases of their own.
+    /// Checks each independent key as a separate database.
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let meter = Meter::new(context.budget);
         let mut findings = Findings::default();
@@ -306,9 +309,8 @@ impl Checker for Isolation {
     }
 }
 
-/// A shortest cycle of each group of transactions that come before one another. Each pair of `reads` has a transaction and one that read what it wrote,
-/// each pair of `misses` a transaction and one whose write it did not see. On a cycle, each transaction comes before the next one, and the last before the
-/// first. O(n) for n pairs without a cycle.
+/// Returns a shortest cycle in each strongly connected component. `reads` are (writer, reader) pairs, and `misses` are
+/// (reader, writer that it did not see) pairs. O(n) for n pairs if there is no cycle.
 pub(crate) fn shortest_cycles(
     transactions: usize,
     reads: &[(usize, usize)],

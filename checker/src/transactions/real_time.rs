@@ -1,10 +1,11 @@
-//! What reads say about the order of the writes if real time counts, in one pass over the history.
+//! Derives write-order constraints from reads under real-time order, in one pass.
 //!
-//! These are the constraints that [`super::seen`] finds session by session, without those that follow from others. Nothing says through which operations
-//! a session must have seen a write. So they are for the search for an order ([`super::sequence`]), which needs no explanation if it succeeds.
+//! These are the constraints that [`super::seen`] finds session by session, minus redundant ones. They carry no
+//! justification, so they are used only for the search in [`super::sequence`], whose success needs no explanation.
 //!
-//! An operation has taken effect when it ends, or when another one ends that must have seen it. All that begins later must see it, too. So an operation
-//! is compared with those that were concurrent with it, and with the last effects on the keys that it reads. O(n · c) for c concurrent operations.
+//! An operation has certainly taken effect when it completes, or when another one that must have seen it completes.
+//! Everything invoked later must see it too. So each operation is compared only with the concurrent ones, and with the
+//! latest effects on the keys that it reads. O(n · c) for concurrency c.
 
 use std::mem::replace;
 
@@ -14,13 +15,14 @@ use super::history::{INITIAL, NONE};
 use super::seen::Constraint;
 use crate::budget::{Exhausted, Meter, Pace};
 
-/// More than a hundred clients need. Where all operations are concurrent, this would take O(n²).
+/// Work limit, enough for over a hundred clients. Without it, a fully concurrent history would take O(n²).
 const STEPS_PER_OPERATION: usize = 1 << 9;
 
-/// The constraints. `moments` are those at which operations began and ended, in order: see [`super::history::Transactions::moments`].
+/// Returns the constraints. `moments` are the sorted invocations and completions: see
+/// [`super::history::Transactions::moments`].
 ///
 /// # Errors
-/// What ran out: the steps, if too many operations are concurrent.
+/// Returns the limit that was reached; the step limit if the concurrency is too high.
 pub(super) fn constraints(
     accesses: &Accesses,
     moments: &[(u64, bool, u32)],
@@ -48,24 +50,24 @@ pub(super) fn constraints(
     Ok(constraints)
 }
 
-/// The operations that have taken effect so far.
+/// The operations that have certainly taken effect so far.
 struct Effects<'a> {
     accesses: &'a Accesses,
-    /// These operations, in the order in which it became certain.
+    /// In the order in which that became certain.
     order: Vec<u32>,
-    /// By operation, its place in `order`, or [`NONE`].
+    /// Each operation's index in `order`, or [`NONE`].
     places: Vec<u32>,
-    /// By operation, how many had taken effect when it began.
+    /// For each operation, the length of `order` at its invocation.
     before: Vec<u32>,
-    /// By key, the last writes that were made or read, each with the place of an operation that shows it.
+    /// For each key, the latest writes made or read, each with the index of an operation that shows it.
     latest: Vec<Vec<(u32, u32)>>,
-    /// By operation, the last one that was found to have seen it.
+    /// Visited marks: the last operation found to have seen each one.
     seen_by: Vec<u32>,
     steps: Steps<'a>,
 }
 
 impl Effects<'_> {
-    /// `operation` begins, and will see all that has taken effect.
+    /// Handles an invocation: the operation must see everything that has taken effect.
     fn begin(&mut self, operation: u32, constraints: &mut Vec<Constraint>) -> Result<(), Exhausted> {
         self.before[operation as usize] = self.order.len() as u32;
         for &read in self.accesses.reads(operation) {
@@ -77,13 +79,13 @@ impl Effects<'_> {
         Ok(())
     }
 
-    /// `operation` ends: it has taken effect, and so has all that it must have seen.
+    /// Handles a completion: the operation has taken effect, and so has everything that it must have seen.
     fn end(&mut self, operation: u32, constraints: &mut Vec<Constraint>) -> Result<(), Exhausted> {
         let accesses = self.accesses;
         let first = self.before[operation as usize];
         self.seen_by[operation as usize] = operation;
         let (mut seen, mut position, mut end) = (vec![operation], 0, first);
-        // What it has read from, directly or not, unless that had taken effect before it began.
+        // Its transitive sources, except those that took effect before its invocation.
         while let Some(&next) = seen.get(position) {
             position += 1;
             end = end.max(self.before[next as usize]);
@@ -95,7 +97,7 @@ impl Effects<'_> {
                 }
             }
         }
-        // What these must have seen, because it had taken effect before they began.
+        // The operations that took effect before one of those was invoked.
         for &other in &self.order[first as usize..end as usize] {
             if replace(&mut self.seen_by[other as usize], operation) != operation {
                 seen.push(other);
@@ -123,7 +125,7 @@ impl Effects<'_> {
         for (key, write) in shown.chain(writes.iter().map(|key| (*key, operation))) {
             let latest = &mut self.latest[key as usize];
             self.steps.take(latest.len())?;
-            // What had taken effect before this operation began comes before what it shows.
+            // Writes that took effect before this operation's invocation precede the one that it shows.
             latest.retain(|(place, other)| *place >= first && *other != write);
             if write != INITIAL {
                 latest.push((place, write));
@@ -132,7 +134,7 @@ impl Effects<'_> {
         Ok(())
     }
 
-    /// What follows if `reader`, which returned `read`, must have seen that `before` had written there, unless real time says it already.
+    /// Like [`Constraint::new`], but omits constraints that real time implies.
     fn constraint(&self, reader: u32, read: Read, before: u32) -> Option<Constraint> {
         let had_taken_effect = |count: &u32| self.places[before as usize] < *count;
         if self.before.get(read.writer as usize).is_some_and(had_taken_effect) {
@@ -155,7 +157,7 @@ mod tests {
     use crate::transactions::seen::{self, Kept};
     use crate::transactions::{DataModel, Order, decider, sequence};
 
-    /// By operation, all that come before it, as bits: those that real time, reads and `constraints` show.
+    /// Returns each operation's transitive predecessors as a bit set, under real time, reads and `constraints`.
     fn earlier(accesses: &Accesses, constraints: &[Constraint]) -> Vec<u64> {
         let mut pairs = accesses.in_real_time.clone();
         pairs.extend(constraints.iter().map(|constraint| (constraint.before, constraint.after)));
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn one_pass_shows_the_same_order_as_a_look_at_each_session() {
+    fn one_pass_implies_the_same_order_as_the_per_session_analysis() {
         let meter = Meter::new(Budget::unlimited());
         for number in 0..300 {
             let recipe = Recipe {

@@ -1,11 +1,11 @@
-//! The order of the versions of registers that transactions read and write.
+//! Infers version orders and dependencies for read-write register histories.
 //!
-//! A register does not show what it held before. That a transaction read one value and then wrote another one shows that the second came later
-//! (writes follow reads). What is assumed of single keys shows more: see [`Assumption`]. So does the database, if it
-//! reports the order of its commits ([`TRANSACTION_ORDER`]). Otherwise the order stays partial, so that a history without a
-//! cycle may still have an anomaly. (Kingsbury and Alvaro 2020)
+//! A register does not reveal its earlier values. A transaction that reads one value and writes another orders the two
+//! (writes follow reads). Per-key [assumptions](Assumption) order more, and so does a commit order reported by the
+//! database ([`TRANSACTION_ORDER`]). The version order usually stays partial, so an acyclic graph does not prove
+//! validity (Kingsbury and Alvaro 2020).
 //!
-//! O(n log n); with linearizable keys O(n · c) for c concurrent transactions on a key.
+//! O(n log n); with linearizable keys, O(n · c) for concurrency c on a key.
 
 use labrys_history::Process;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -20,26 +20,26 @@ use super::seen::Constraint;
 use super::within::Access;
 use crate::sort::sort_by_numbers;
 
-/// The field of a completion with an integer that the database has given to the transaction, e.g. the time of its commit. Of two writes to a key, that
-/// with the greater number is the later one. Elle has an option of this name.
+/// The completion field with an integer that the database assigned to the transaction, such as its commit timestamp.
+/// Writes to a key are ordered by it. Elle has an option of the same name.
 const TRANSACTION_ORDER: &str = "transaction-order";
 
-/// What is assumed of each key by itself, to find the order of its values. Each assumption includes those before it.
+/// An assumption about each key, used to infer its version order. Each includes the previous ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Assumption {
-    /// Nothing.
+    /// No assumption.
     Nothing,
-    /// A transaction that reads a key and then writes to it replaces what it read, or a later value.
+    /// A transaction's write to a key follows the version that it read.
     #[default]
     WritesFollowReads,
-    /// No process sees a key go back to an earlier value.
+    /// Each key is sequentially consistent: no process sees it go back.
     SequentialKeys,
-    /// No transaction sees an earlier value of a key than one that ended before it began.
+    /// Each key is linearizable.
     LinearizableKeys,
 }
 
 impl Assumption {
-    /// All, by the name on the command line.
+    /// All assumptions, with their names on the command line.
     pub const NAMED: [(&'static str, Assumption); 4] = [
         ("nothing", Assumption::Nothing),
         ("writes-follow-reads", Assumption::WritesFollowReads),
@@ -47,9 +47,9 @@ impl Assumption {
         ("linearizable-keys", Assumption::LinearizableKeys),
     ];
 
-    /// What is true of each key if transactions satisfy `level`.
+    /// Returns the assumption that `level` guarantees.
     pub(super) fn implied_by(level: Level) -> Assumption {
-        let includes = |name| level.included().contains(Level::of_table(name));
+        let includes = |name| level.included().contains(Level::expect_named(name));
         if includes("strong-snapshot-isolation") {
             Assumption::LinearizableKeys
         } else if includes("strong-session-snapshot-isolation") {
@@ -60,29 +60,29 @@ impl Assumption {
     }
 }
 
-/// Two versions of a key, the earlier one first, and what that follows from.
+/// An earlier and a later version of a key, and the assumption that orders them.
 type Pair = (u32, u32, Assumption);
 
-/// What is known of the order of the versions of all keys.
+/// The partial version order of all keys.
 pub(super) struct Registers {
-    /// Pairs of versions of one key, the earlier one first; in order. The initial version comes before all others.
+    /// Sorted (earlier, later) pairs. The initial version implicitly precedes all others.
     pairs: Vec<(u32, u32)>,
 }
 
 impl Access {
-    /// The first version that it shows.
+    /// Returns the first version read or written.
     fn first(&self) -> u32 {
         if self.read == NONE { self.wrote } else { self.read }
     }
 
-    /// The last version that it shows.
+    /// Returns the last version read or written.
     fn last(&self) -> u32 {
         if self.wrote == NONE { self.read_last } else { self.wrote }
     }
 }
 
 impl Registers {
-    /// Finds the order. Keys whose values have none go to `findings`.
+    /// Infers the version order, and records cyclic ones in `findings`.
     pub fn infer(
         transactions: &Transactions<'_>,
         accesses: &[Access],
@@ -102,7 +102,7 @@ impl Registers {
         if assumption >= Assumption::LinearizableKeys {
             add_order_of_real_time(transactions, accesses, &mut pairs);
         }
-        // Where another value was there before, nil is no answer.
+        // If the key had another initial value, nil means "no answer".
         let is_unanswered = |earlier: u32, later: u32| {
             later == INITIAL && transactions.versions[earlier as usize].writer == NONE
         };
@@ -119,7 +119,7 @@ impl Registers {
         Registers { pairs }
     }
 
-    /// Which transactions wrote to a key in which order, as far as it is known.
+    /// Returns the version order as constraints on the writers.
     pub fn order_of_writes(&self, transactions: &Transactions<'_>) -> Vec<Constraint> {
         let constraint = |&(earlier, later): &(u32, u32)| {
             let (before, after) = (transactions.writer(earlier)?, transactions.writer(later)?);
@@ -129,7 +129,7 @@ impl Registers {
         self.pairs.iter().filter_map(constraint).collect()
     }
 
-    /// Adds what follows from the order and from what was read. O(n log n).
+    /// Adds the data dependencies. O(n log n).
     pub fn add_dependencies(&self, transactions: &Transactions<'_>, accesses: &[Access], edges: &mut Edges) {
         for transaction in transactions.with_effect() {
             for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
@@ -138,7 +138,7 @@ impl Registers {
                 }
             }
         }
-        // By the earlier version, who replaced it.
+        // (version, transaction that overwrote it)
         let mut replaced_by: Vec<(u32, u32)> = Vec::with_capacity(self.pairs.len());
         for &(earlier, later) in &self.pairs {
             let Some(writer) = transactions.writer(later) else { continue };
@@ -151,7 +151,7 @@ impl Registers {
         let (initial, later): (Vec<&Access>, Vec<&Access>) = reads.partition(|access| access.read == INITIAL);
         let readers = later.iter().map(|access| (access.read, access.transaction)).collect();
         edges.add_anti_dependencies(readers, replaced_by);
-        // By key.
+        // Reads of the initial version are grouped by key.
         let readers = initial.iter().map(|access| (access.key, access.transaction)).collect();
         let writes = accesses.iter().filter(|access| access.wrote != NONE);
         let writers = writes.map(|access| (access.key, access.transaction)).collect();
@@ -165,7 +165,7 @@ impl VersionOrder for Registers {
     }
 }
 
-/// The writes to each key in the order of their [`TRANSACTION_ORDER`], as far as they have different ones.
+/// Orders the writes to each key by their [`TRANSACTION_ORDER`], where it differs.
 fn order_of_database(transactions: &Transactions<'_>, accesses: &[Access]) -> Vec<Pair> {
     let numbered = |access: &Access| {
         let number =
@@ -179,7 +179,7 @@ fn order_of_database(transactions: &Transactions<'_>, accesses: &[Access]) -> Ve
     in_order.map(|pair| (pair[0].2, pair[1].2, Assumption::Nothing)).collect()
 }
 
-/// What a process saw of a key before comes before what it sees next.
+/// Orders the versions of each key by process order.
 fn add_order_of_processes(transactions: &Transactions<'_>, accesses: &[Access], pairs: &mut Vec<Pair>) {
     let mut latest: FxHashMap<(u32, &Process), u32> = FxHashMap::default();
     for access in accesses {
@@ -194,7 +194,7 @@ fn add_order_of_processes(transactions: &Transactions<'_>, accesses: &[Access], 
     }
 }
 
-/// What a transaction saw of a key that had ended comes before what those see that begin then.
+/// Orders the versions of each key by real time.
 fn add_order_of_real_time(transactions: &Transactions<'_>, accesses: &[Access], pairs: &mut Vec<Pair>) {
     let mut by_key: Vec<&Access> = accesses.iter().collect();
     sort_by_numbers(&mut by_key, |access| (access.key.into(), access.transaction.into()));
@@ -209,7 +209,8 @@ fn add_order_of_real_time(transactions: &Transactions<'_>, accesses: &[Access], 
     }
 }
 
-/// Pairs of committed versions with only those of unknown outcome between them. They are in this order also if those failed.
+/// Returns the pairs of committed versions that are ordered through indeterminate ones. Their order holds even if those
+/// failed.
 fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]) -> Vec<(u32, u32)> {
     let is_committed =
         |version: u32| transactions.writer(version).map(|writer| transactions.is_committed(writer));
@@ -233,7 +234,7 @@ fn across_unknown_outcomes(transactions: &Transactions<'_>, pairs: &[(u32, u32)]
     across
 }
 
-/// Reports keys whose versions have no order. Of these, what follows from the strongest assumption is left out, until the rest has an order.
+/// Reports keys with a cyclic version order, and drops the pairs of their strongest assumption until it is acyclic.
 fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, findings: &mut Findings) {
     let key_of = |version: u32| transactions.versions[version as usize].key;
     let mut is_reported = vec![false; transactions.keys.len()];
@@ -243,14 +244,14 @@ fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, finding
             edges.add(earlier, later, Dependency::WriteWrite);
         }
         let mut cyclic = edges.into_graph().cyclic_parts();
-        // The initial version comes before all others.
+        // The initial version precedes all others.
         cyclic.extend(
             pairs.iter().filter(|(_, later, _)| *later == INITIAL).map(|(earlier, ..)| vec![*earlier]),
         );
         if cyclic.is_empty() {
             return;
         }
-        // By key; none of those whose versions have an order.
+        // The strongest assumption used on each cyclic key; `None` for the other keys.
         let mut strongest: Vec<Option<Assumption>> = vec![None; transactions.keys.len()];
         for versions in &cyclic {
             strongest[key_of(versions[0]) as usize] = Some(Assumption::Nothing);
@@ -274,7 +275,7 @@ fn remove_cycles(transactions: &Transactions<'_>, pairs: &mut Vec<Pair>, finding
     }
 }
 
-/// Values without an order, and what that rests on.
+/// Describes a cyclic version order and the assumption that it depends on.
 fn describe_cycle(
     transactions: &Transactions<'_>,
     versions: &[u32],
@@ -299,7 +300,7 @@ fn describe_cycle(
     (writers.collect(), what + condition)
 }
 
-/// How many values were written of which no earlier one of the same key is known, beyond the first of each key.
+/// Counts the written values without a known predecessor, except the first of each key.
 fn unordered(transactions: &Transactions<'_>, accesses: &[Access], pairs: &[(u32, u32)]) -> usize {
     let mut has_earlier = vec![false; transactions.versions.len()];
     pairs.iter().for_each(|(_, later)| has_earlier[*later as usize] = true);

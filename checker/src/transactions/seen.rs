@@ -1,20 +1,18 @@
-//! What each session must have seen, and what this says about the order of the writes.
+//! Computes what each session must have seen, and the resulting constraints on the order of writes.
 //!
-//! A read returns the last write to its key among those that its session must have seen. So all others of these come before it: a [`Constraint`].
-//! Without a contradiction among the constraints there is an order of the writes that explains every read. (Bouajjani et al., "On verifying causal
-//! consistency", POPL 2017; Biswas and Enea, "On the complexity of checking transactional consistency", OOPSLA 2019)
+//! A read returns the last write to its key among those visible to it, so all other visible writes precede that one: a
+//! [`Constraint`]. If the constraints are acyclic, some order of the writes explains every read (Bouajjani et al., "On
+//! verifying causal consistency", POPL 2017; Biswas and Enea, "On the complexity of checking transactional
+//! consistency", OOPSLA 2019). A list read shows every visible append, so a missing one is a contradiction by itself.
 //!
-//! A list shows all appends that its reader sees, so one that is not in it is a contradiction by itself.
-//!
-//! What a session must have seen depends on what is kept of the order within sessions ([`Kept`]). O(sessions · operations): each session looks at
-//! each operation once.
+//! Visibility depends on the session guarantees in force ([`Kept`]). O(sessions · operations).
 
 use super::accesses::{Accesses, Read};
 use super::graph::{Dependency, Edges, Graph};
 use super::history::{INITIAL, NONE};
 use crate::budget::{Exhausted, Meter, Pace};
 
-/// Which operations of a session are seen in its order. The fields are the session guarantees of Terry et al. 1994.
+/// The parts of session order that visibility respects: the session guarantees of Terry et al. 1994.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Kept {
     /// A write before a read.
@@ -28,7 +26,7 @@ pub(super) struct Kept {
 }
 
 impl Kept {
-    /// All of them: causality.
+    /// All four: causal consistency.
     pub const ALL: Kept = Kept {
         read_your_writes: true,
         monotonic_reads: true,
@@ -37,60 +35,61 @@ impl Kept {
     };
 }
 
-/// `reader` returned what `after` had written under `key`, and must have seen that `before` had written there. So `before` comes before `after`.
+/// The write `before` precedes the write `after`, because `reader` returned `after` from `key` although it must have
+/// seen `before`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Constraint {
     pub before: u32,
-    /// [`INITIAL`]: nothing comes before that, so this is a contradiction.
+    /// [`INITIAL`] marks a contradiction: nothing precedes the initial value.
     pub after: u32,
-    /// `after` itself, if no read says this, but the order of the values.
+    /// Equal to `after` if the constraint comes from the version order rather than from a read.
     pub reader: u32,
     pub key: u32,
 }
 
 impl Constraint {
-    /// What follows if `reader`, which returned `read`, must have seen that `before` had written there.
+    /// Returns the constraint, if any, that follows if the write `before` is visible to this `read`.
     pub fn new(accesses: &Accesses, reader: u32, read: Read, before: u32) -> Option<Constraint> {
         let Read { key, writer } = read;
         let in_list = accesses.place(before, key);
         if before == writer || (in_list.is_some() && accesses.place(writer, key) >= in_list) {
             return None;
         }
-        // Nothing explains a list without it.
+        // A list that lacks a visible append is a contradiction.
         let after = if in_list.is_some() { INITIAL } else { writer };
         Some(Constraint { before, after, reader, key })
     }
 }
 
-/// An operation has so many nodes in the graph.
+/// Graph nodes per operation.
 const PARTS: u32 = 4;
 
-/// The nodes of an operation: what it reads, what it writes, and all that its session had read and written by then.
+/// Returns an operation's nodes: its reads, its writes, and all reads and all writes of its session up to it.
 fn nodes(operation: u32) -> [u32; 4] {
     [0, 1, 2, 3].map(|part| PARTS * operation + part)
 }
 
-/// The node of what an operation reads.
+/// Returns the node of an operation's reads.
 pub(super) fn read_of(operation: u32) -> u32 {
     nodes(operation)[0]
 }
 
-/// The node of what an operation writes.
+/// Returns the node of an operation's writes.
 pub(super) fn write_of(operation: u32) -> u32 {
     nodes(operation)[1]
 }
 
-/// The node of a place in the lists: what is written there, and all before it.
+/// Returns the node of the list prefix that ends at `place`.
 fn list_of(accesses: &Accesses, place: u32) -> u32 {
     nodes(accesses.number() + place)[2]
 }
 
-/// The operation that a node is a read or a write of; `None` if it is all that a session or a list has.
+/// Returns the operation of a read or write node, or `None` for a session or list prefix.
 pub(super) fn operation_of(node: u32) -> Option<u32> {
     (node % PARTS < 2).then_some(node / PARTS)
 }
 
-/// What must have been seen where: each edge leads from a node to one before it.
+/// Returns the visibility graph. Each edge points from a node to one that it must have seen.
 pub(super) fn relations(accesses: &Accesses, kept: Kept) -> Edges {
     let mut edges = Edges::new(PARTS as usize * (accesses.number() as usize + accesses.lists.len()));
     for (place, pair) in (1..).zip(accesses.lists.windows(2)).filter(|(_, pair)| pair[1] != INITIAL) {
@@ -146,10 +145,10 @@ pub(super) fn relations(accesses: &Accesses, kept: Kept) -> Edges {
     edges
 }
 
-/// What follows from the reads, session by session.
+/// Returns the constraints that follow from the reads, grouped by session.
 ///
 /// # Errors
-/// What ran out.
+/// Returns the limit that was reached.
 pub(super) fn constraints(
     accesses: &Accesses,
     kept: Kept,
@@ -185,10 +184,10 @@ pub(super) fn constraints(
     Ok(constraints)
 }
 
-/// What follows if a session must only have seen its own writes: the last one of them under each key comes behind the others.
+/// Returns the constraints of read-your-writes alone: a session's last write to a key is visible to its reads.
 pub(super) fn of_own_writes(accesses: &Accesses) -> Vec<Constraint> {
     let mut constraints = Vec::new();
-    // By key, who wrote last, and the operation.
+    // The last session and operation that wrote each key.
     let mut written: Vec<(u32, u32)> = vec![(NONE, NONE); accesses.keys];
     for session in 0..accesses.sessions.len() as u32 {
         for operation in accesses.in_session(session) {
@@ -206,30 +205,30 @@ pub(super) fn of_own_writes(accesses: &Accesses) -> Vec<Constraint> {
     constraints
 }
 
-/// Where a session is with a key.
+/// A session's view of a key.
 #[derive(Clone)]
 struct Progress {
-    /// The last session that had to do with the key.
+    /// The session that this entry belongs to.
     session: u32,
-    /// The writes to the key that it has come to see since its last read of it, each behind the chain that it belongs to.
+    /// (chain, write) for the writes that became visible since the session's last read of the key.
     seen: Vec<(u32, u32)>,
-    /// The write that its last read returned. What it had seen by then comes before that one.
+    /// The write that its last read returned. All writes visible then precede it.
     latest: u32,
 }
 
-/// Goes back from the reads of a session to all that it must have seen.
+/// Traverses the visibility graph from the reads of one session at a time.
 struct Observer<'a> {
     accesses: &'a Accesses,
     graph: Graph,
-    /// By node, the last session that has seen it.
+    /// Visited marks: the last session that reached each node.
     seen_by: Vec<u32>,
     by_key: Vec<Progress>,
-    /// Nodes that are seen and not yet looked at.
+    /// The traversal's stack.
     open: Vec<u32>,
 }
 
 impl Observer<'_> {
-    /// `session` sees `node` and all before it.
+    /// Makes `node` and everything reachable from it visible to `session`.
     fn see(&mut self, session: u32, node: u32, pace: &mut Pace<'_>) -> Result<(), Exhausted> {
         self.open.push(node);
         while let Some(node) = self.open.pop() {
@@ -260,14 +259,14 @@ impl Observer<'_> {
         progress
     }
 
-    /// Notes what a read says about the writes that its session has seen. `is_set`: those of one session have their order
-    /// already, so that the last one is enough.
+    /// Adds the constraints of one read. If `is_chain_ordered`, the writes of a chain are ordered already, so only its
+    /// last one is needed.
     fn compare(
         &mut self,
         session: u32,
         reader: u32,
         read: Read,
-        is_set: bool,
+        is_chain_ordered: bool,
         constraints: &mut Vec<Constraint>,
     ) {
         let accesses = self.accesses;
@@ -275,7 +274,7 @@ impl Observer<'_> {
         let mut seen = std::mem::take(&mut progress.seen);
         let latest = std::mem::replace(&mut progress.latest, read.writer);
         seen.sort_unstable();
-        let last = seen.chunk_by(|a, b| is_set && a.0 == b.0).filter_map(<[(u32, u32)]>::last);
+        let last = seen.chunk_by(|a, b| is_chain_ordered && a.0 == b.0).filter_map(<[(u32, u32)]>::last);
         let last = last.map(|(_, operation)| *operation).chain((latest < INITIAL).then_some(latest));
         constraints.extend(last.filter_map(|before| Constraint::new(accesses, reader, read, before)));
     }

@@ -132,9 +132,9 @@ fn search(
     let (mut pace, mut account) = (Pace::new(meter), Account::open(meter));
     let mut failed: FxHashSet<Box<[u32]>> = FxHashSet::default();
     let bytes_of_set = size_of_val(&*order.heads) + 2 * size_of::<Box<[u32]>>();
-    // Where there was a choice: how many operations had been placed, and those that were not yet tried as the next one.
+    // The choice points: the length of the prefix, and the untried next operations.
     let mut choices: Vec<(usize, Vec<u32>)> = Vec::new();
-    // The longest beginning so far, and the number of dead ends before it was found.
+    // The longest prefix so far, and the number of dead ends before it was found.
     let (mut longest, mut failed_before) = (0, 0);
     loop {
         order.place_safe(&mut pace)?;
@@ -148,7 +148,7 @@ fn search(
         choices.push((order.placed.len(), if has_failed { Vec::new() } else { order.next(ends) }));
         let next = loop {
             let Some((placed, untried)) = choices.last_mut() else { return Ok(None) };
-            order.take_back(*placed);
+            order.truncate(*placed);
             let is_slow = failed.len() - failed_before > USUAL_DEAD_ENDS;
             if let Some(operation) = untried.pop()
                 && !(is_slow && order.is_deadlocked(longest, &mut pace)?)
@@ -166,35 +166,35 @@ fn search(
     }
 }
 
-/// A beginning of an order.
+/// A prefix of an order.
 struct Order<'a> {
     accesses: &'a Accesses,
-    /// The sessions, and each operation of unknown outcome by itself.
+    /// The sessions, and a singleton for each indeterminate write.
     chains: Vec<Vec<u32>>,
-    /// By operation, its chain.
+    /// The chain of each operation.
     chain_of: Vec<u32>,
-    /// By chain, how many of its operations are placed.
+    /// The number of placed operations in each chain.
     heads: Vec<u32>,
-    /// The number of operations in all chains.
+    /// Total number of operations in the chains.
     number: usize,
-    /// Which operations come behind which.
-    behind: &'a Graph,
-    /// By operation, how many that come before it are not placed.
+    /// See [`precedence`].
+    successors: &'a Graph,
+    /// The number of unplaced predecessors of each operation.
     missing: Vec<u32>,
-    /// By write, how many operations read it.
+    /// The number of readers of each write.
     readers: Vec<u32>,
-    /// By key, how many operations are not placed and read what it holds.
+    /// For each key, the number of unplaced readers of its current value.
     waiting: Vec<u32>,
-    /// The operations, in order.
+    /// The prefix.
     placed: Vec<u32>,
-    /// Whether each two operations are one transaction, which claims what it will write.
+    /// See [`exists`].
     is_exclusive: bool,
-    /// By key, the operation that has claimed it.
+    /// For each key, the first operation of the running transaction that will write it.
     claimed_by: Vec<u32>,
 }
 
 impl<'a> Order<'a> {
-    fn new(accesses: &'a Accesses, behind: &'a Graph, is_exclusive: bool) -> Order<'a> {
+    fn new(accesses: &'a Accesses, successors: &'a Graph, is_exclusive: bool) -> Order<'a> {
         let number = accesses.number();
         let mut chains = accesses.sessions.clone();
         let mut readers = vec![0; accesses.number_of_writes()];
@@ -213,7 +213,7 @@ impl<'a> Order<'a> {
         }
         let (mut missing, mut chain_of) = (vec![0; number as usize], vec![NONE; number as usize]);
         for operation in 0..number {
-            behind.edges_of(operation).iter().for_each(|edge| missing[edge.to as usize] += 1);
+            successors.edges_of(operation).iter().for_each(|edge| missing[edge.to as usize] += 1);
         }
         for (chain, operations) in (0..).zip(&chains) {
             operations.iter().for_each(|operation| chain_of[*operation as usize] = chain);
@@ -224,7 +224,7 @@ impl<'a> Order<'a> {
             heads: vec![0; chains.len()],
             number: chains.iter().map(Vec::len).sum(),
             chains,
-            behind,
+            successors,
             missing,
             readers,
             waiting,
@@ -234,11 +234,12 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// The next operation of a chain, if it can be placed now. Keys that are `open` can be written although their values have still to be read.
+    /// Returns a chain's next operation if it can be placed now. `open` keys may be overwritten even if they have
+    /// waiting readers.
     fn ready(&self, chain: usize, open: &[bool]) -> Option<u32> {
         let operation = *self.chains[chain].get(self.heads[chain] as usize)?;
         let own = |key: u32| self.accesses.reads(operation).iter().filter(|read| read.key == key).count();
-        // All others have read what it replaces.
+        // No other operation still needs the value that it overwrites.
         let replaces = |key: &u32| {
             self.waiting[*key as usize] as usize == own(*key) || open.get(*key as usize) == Some(&true)
         };
@@ -252,18 +253,17 @@ impl<'a> Order<'a> {
         is_ready.then_some(operation)
     }
 
-    /// The keys that an operation writes, or that its transaction will write.
+    /// Returns the keys that an operation, or its transaction, writes.
     fn claims(&self, operation: u32) -> &'a [u32] {
         self.accesses.writes(if self.is_exclusive { operation | 1 } else { operation })
     }
 
-    /// Claims the keys that a transaction writes when its first operation is placed, and gives them back with its second one; or, if `is_undone`,
-    /// the reverse.
+    /// Claims a transaction's keys at its first operation and releases them at its second; the reverse if `is_undone`.
     fn claim(&mut self, operation: u32, is_undone: bool) {
         if !self.is_exclusive {
             return;
         }
-        // One of unknown outcome has only its second operation.
+        // An indeterminate transaction has only its second operation.
         let first = operation & !1;
         let is_claimed = (operation == first) != is_undone && self.chain_of[first as usize] != NONE;
         for &key in self.claims(operation) {
@@ -271,7 +271,7 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// The operations that write and can be placed now. The last one ended first.
+    /// Returns the operations that can be placed now, latest completion first.
     fn next(&self, ends: &[u64]) -> Vec<u32> {
         let ready = (0..self.chains.len()).filter_map(|chain| self.ready(chain, &[]));
         let mut ready: Vec<(u64, u32)> =
@@ -280,9 +280,9 @@ impl<'a> Order<'a> {
         ready.into_iter().rev().map(|(_, operation)| operation).collect()
     }
 
-    /// Whether an operation that can be placed now can be moved here in every order. Placing it only lets others be placed, with two exceptions:
-    /// it claims keys, or it writes a value that is read, so that other writes of the key must wait. The second does no harm if these must wait
-    /// anyway, because the operation reads the present value or has claimed the key.
+    /// Returns whether a ready operation can be moved to this point in every solution. Placing it can only block others
+    /// if it claims keys, or if it writes a value that is read. The latter is harmless if other writers must wait
+    /// anyway, because the operation reads the current value or has claimed the key.
     fn is_safe(&self, operation: u32) -> bool {
         let is_harmless = |(write, key): (usize, u32)| {
             self.readers[write] == 0
@@ -293,7 +293,7 @@ impl<'a> Order<'a> {
         !begins_claim && self.accesses.numbered_writes(operation).all(is_harmless)
     }
 
-    /// Places operations that are safe, until none of them can be placed.
+    /// Places safe operations until none is ready.
     fn place_safe(&mut self, pace: &mut Pace<'_>) -> Result<(), Exhausted> {
         let (mut chain, mut unchanged) = (0, 0);
         while unchanged < self.chains.len() {
@@ -312,8 +312,8 @@ impl<'a> Order<'a> {
         Ok(())
     }
 
-    /// Whether operations wait for each other, so that no order begins like this. Operations are placed as if their writes and claims kept no others
-    /// waiting, a little further than the `longest` beginning so far, and taken back.
+    /// Returns whether operations wait for each other, so that this prefix cannot be completed. It places operations as
+    /// if their writes and claims blocked nothing, to a little beyond the `longest` prefix, and then undoes that.
     fn is_deadlocked(&mut self, longest: usize, pace: &mut Pace<'_>) -> Result<bool, Exhausted> {
         let goal = self.number.min(longest + 2 * self.chains.len());
         let (placed, claimed_by) = (self.placed.len(), self.claimed_by.clone());
@@ -331,7 +331,7 @@ impl<'a> Order<'a> {
             chain = (chain + 1) % self.chains.len();
         }
         let is_deadlocked = self.placed.len() < goal;
-        self.take_back(placed);
+        self.truncate(placed);
         self.claimed_by = claimed_by;
         Ok(is_deadlocked)
     }
@@ -346,18 +346,18 @@ impl<'a> Order<'a> {
         for (write, key) in self.accesses.numbered_writes(operation) {
             self.waiting[key as usize] += self.readers[write];
         }
-        for edge in self.behind.edges_of(operation) {
+        for edge in self.successors.edges_of(operation) {
             self.missing[edge.to as usize] -= 1;
         }
     }
 
-    /// Leaves only the first operations, so many of them.
-    fn take_back(&mut self, placed: usize) {
+    /// Undoes placements until `placed` operations remain.
+    fn truncate(&mut self, placed: usize) {
         while self.placed.len() > placed {
             let Some(operation) = self.placed.pop() else { return };
             self.claim(operation, true);
             self.heads[self.chain_of[operation as usize] as usize] -= 1;
-            for edge in self.behind.edges_of(operation) {
+            for edge in self.successors.edges_of(operation) {
                 self.missing[edge.to as usize] += 1;
             }
             for (write, key) in self.accesses.numbered_writes(operation) {

@@ -1,7 +1,7 @@
-//! What each transaction did to each key, and the anomalies that a transaction shows by itself or with the writer of what it read.
+//! Summarizes each transaction's accesses, and finds the anomalies that need no graph.
 //!
-//! `internal` is the axiom INT of Cerone, Bernardi and Gotsman 2015. G1a and G1b are those of Adya, Liskov and O'Neil 2000. One pass over all
-//! micro-operations; O(n), and for each write the reads of its transaction of the same key before it.
+//! `internal` is the axiom INT of Cerone, Bernardi and Gotsman 2015. G1a and G1b are from Adya, Liskov and O'Neil 2000.
+//! One pass over all micro-operations: O(n), plus, for each write, its transaction's earlier steps on that key.
 
 use labrys_history::Value;
 
@@ -11,12 +11,12 @@ use super::explain::brief;
 use super::findings::Findings;
 use super::history::{Action, INITIAL, NONE, Outcome, Step, Transactions, elements};
 
-/// What a transaction did to a key, as others see it.
+/// A transaction's externally visible access to a key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Access {
     pub key: u32,
     pub transaction: u32,
-    /// The version that it read before it wrote, or [`NONE`].
+    /// The version that it read before writing, or [`NONE`].
     pub read: u32,
     /// The version that its last read returned, or [`NONE`].
     pub read_last: u32,
@@ -24,18 +24,18 @@ pub(super) struct Access {
     pub wrote: u32,
 }
 
-/// Where the current transaction is with a key.
+/// The current transaction's state for a key.
 #[derive(Clone, Copy)]
 struct Progress {
     transaction: u32,
-    /// The position of its last step on the key.
+    /// Position of its last step on the key.
     last: u32,
-    /// The position among all accesses.
+    /// Index of its [`Access`].
     access: u32,
 }
 
-/// All accesses, in order of transactions. What is wrong with them goes to `findings`. Values that no transaction wrote were there before
-/// the first one, unless `is_initial_known`.
+/// Returns all accesses in transaction order, and records their anomalies in `findings`. Unless `is_initial_known`,
+/// unwritten values are taken to be initial.
 pub(super) fn accesses(
     transactions: &Transactions<'_>,
     is_initial_known: bool,
@@ -44,7 +44,7 @@ pub(super) fn accesses(
     let mut accesses: Vec<Access> = Vec::new();
     let nowhere = Progress { transaction: NONE, last: NONE, access: NONE };
     let mut by_key = vec![nowhere; transactions.keys.len()];
-    // For each step of a transaction, the one before it on the same key.
+    // For each step, the transaction's previous step on the same key.
     let mut before: Vec<u32> = Vec::new();
     for transaction in transactions.with_effect() {
         let steps = transactions.steps(transaction);
@@ -90,7 +90,7 @@ pub(super) fn accesses(
     accesses
 }
 
-/// Whether a read before the write at `position` returned what that writes.
+/// Returns whether an earlier read of the transaction returned the write at `position`.
 fn was_read(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) -> bool {
     let write = &steps[position as usize];
     let mut earlier = before[position as usize];
@@ -103,7 +103,7 @@ fn was_read(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) 
     false
 }
 
-/// Whether a read returned what its transaction wrote later.
+/// Returns whether `read` shows `write`.
 fn has_seen(data: DataModel, read: &Step<'_>, write: &Step<'_>) -> bool {
     match data {
         DataModel::ListAppend => elements(read.value).is_some_and(|elements| elements.contains(write.value)),
@@ -139,7 +139,7 @@ fn check_read(
             (vec![writer, transaction], format!("T2 {}", found("T1 replaced before it ended")))
         });
     }
-    // Of lists, all elements are checked, not only the last.
+    // For lists, `list_append` checks every element.
     if transactions.data == DataModel::ListAppend {
         return;
     }
@@ -154,7 +154,7 @@ fn check_read(
     }
 }
 
-/// Whether the read at `position` returned what its transaction must see there after its earlier steps on the key.
+/// Returns whether the read at `position` is consistent with its transaction's earlier steps on the key.
 fn agrees(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) -> bool {
     let read = &steps[position as usize];
     let mut earlier = before[position as usize];
@@ -162,7 +162,7 @@ fn agrees(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) ->
     if data == DataModel::RwRegister {
         return last.value == read.value;
     }
-    // Back over its own appends, each of which is the last element, to the last read.
+    // Strip the transaction's own appends from the end, back to its last read.
     let mut list = elements(read.value).unwrap_or_default();
     while let Some(step) = steps.get(earlier as usize) {
         match (step.action, list.split_last()) {
@@ -175,10 +175,9 @@ fn agrees(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) ->
     true
 }
 
-/// Finds registers from which transactions read several values that none of them wrote, nil aside: only one can have been there before the first
-/// transaction. O(n).
+/// Finds registers from which two different unwritten non-nil values were read: only one can be initial. O(n).
 pub(super) fn find_initial_values(transactions: &Transactions<'_>, findings: &mut Findings) {
-    // By key, the first such value, and the transaction that read it.
+    // The first such value of each key, and its reader.
     let mut held: Vec<Option<(u32, &Value)>> = vec![None; transactions.keys.len()];
     for transaction in transactions.with_effect() {
         for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
@@ -202,7 +201,7 @@ pub(super) fn find_initial_values(transactions: &Transactions<'_>, findings: &mu
     }
 }
 
-/// Finds committed transactions that read the same version of a key, and then each replaced it. O(n log n).
+/// Finds committed transactions that read the same version of a key and then overwrote it. O(n log n).
 pub(super) fn find_lost_updates(
     transactions: &Transactions<'_>,
     accesses: &[Access],

@@ -1,4 +1,4 @@
-//! The search agrees with the oracle, on many small histories of all kinds, and proves what it says.
+//! Compares the verdicts and evidence of the searches with a brute-force oracle, on many small histories.
 
 use labrys_checker::linearizable::{Algorithm, CONFIGURATIONS_LIMIT, Initial};
 use labrys_checker::verdict::{NonLinearizable, PartitionVerdict, Validity, Verdict};
@@ -12,10 +12,10 @@ use crate::support::brute_force::{self, Timed};
 use crate::support::generate::{self, Shape};
 use crate::support::{Call, Op, histories, history_of, proofs};
 
-/// The number of random histories, if the environment does not say otherwise.
+/// Default number of random histories.
 const HISTORIES: u64 = 100_000;
 
-/// A random small history of a random kind.
+/// Returns a small history of a random shape.
 fn small_history(seed: Seed) -> Vec<Op> {
     let mut rng = seed.rng();
     let keys = [1, 1, 2][rng.random_range(0..3)];
@@ -27,10 +27,10 @@ fn small_history(seed: Seed) -> Vec<Op> {
     ops
 }
 
-/// The ways of the general search.
+/// The variants of the general search.
 const ALGORITHMS: [Algorithm; 3] = [Algorithm::General, Algorithm::DepthFirst, Algorithm::BreadthFirst];
 
-/// What the checker says of `ops`. It replays a linearization before it gives it out, and is unsure if that fails.
+/// Returns the checker's verdict on `ops`.
 fn checked(ops: &[Op], algorithm: Algorithm) -> Verdict {
     let (history, _) = history_of(ops);
     let mut config =
@@ -39,7 +39,7 @@ fn checked(ops: &[Op], algorithm: Algorithm) -> Verdict {
     check(&history, &config.with_linearization(true)).unwrap()
 }
 
-/// What the oracle says.
+/// Returns the oracle's verdict.
 fn expected(ops: &[Op]) -> Validity {
     let is_linearizable = (0..2).all(|key| {
         let of_key: Vec<Timed> = ops.iter().filter(|op| op.key == key).map(Timed::of).collect();
@@ -48,8 +48,8 @@ fn expected(ops: &[Op]) -> Validity {
     if is_linearizable { Validity::Valid } else { Validity::Invalid }
 }
 
-/// Fails unless verdict and evidence are right, whichever search decides.
-fn assert_right(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validity {
+/// Asserts that every search gives the right verdict and evidence.
+fn assert_correct(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validity {
     let expected = expected(ops);
     for &algorithm in algorithms {
         let context = format!("{context}, {algorithm:?}");
@@ -62,11 +62,11 @@ fn assert_right(ops: &[Op], algorithms: &[Algorithm], context: &str) -> Validity
     expected
 }
 
-/// The position of an event in the order of closed intervals.
+/// Returns an event's sort key under closed intervals.
 type Moment = (u64, bool, u64);
 
-/// Fails unless the evidence is the shortest prefix, an order of it (a longest, where it was searched for), and all candidates
-/// with true reasons.
+/// Asserts that the evidence has the shortest prefix, a legal order of it (a longest one if it comes from a search),
+/// and all candidates with true reasons.
 fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLinearizable, context: &str) {
     let (key, is_searched) = (partition.key.as_i64().unwrap(), partition.algorithm != "register");
     let (_, indices) = history_of(ops);
@@ -77,7 +77,7 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
     assert_eq!(evidence.operation, indices[last].0, "{context}");
     let end = completed(last).unwrap();
 
-    // The prefix: what was invoked before its end; what completes later may be left out.
+    // The prefix: the operations invoked before its end. Those that complete later are optional.
     let inside: Vec<usize> = of_key.into_iter().filter(|&p| invoked(p) < end).collect();
     let prefix = |is_required: &dyn Fn(Moment) -> bool| -> Vec<Timed> {
         let timed = inside.iter().map(|&p| {
@@ -90,7 +90,7 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
     assert!(!brute_force::is_linearizable(&with_end, 0), "{context}: the prefix is linearizable: {ops:#?}");
     assert!(brute_force::is_linearizable(&before_end, 0), "{context}: a shorter one is not: {ops:#?}");
 
-    // The order: legal, in real time, with everything required, and none is longer.
+    // The order is legal, respects real time, has all required operations, and is a longest one.
     let position_of =
         |operation: u64| inside.iter().position(|&p| indices[p].0 == operation).expect("inside");
     let order: Vec<usize> =
@@ -112,7 +112,7 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
     let longest = brute_force::longest(&before_end, 0, &required, &counts);
     assert!(Some(length) == longest || !is_searched, "{context}: {length}, {longest:?}: {ops:#?}");
 
-    // The configurations: some order leads to each, and they are all different.
+    // The configurations are reachable and distinct.
     let configurations = &evidence.surviving.configurations;
     assert!(
         !configurations.is_empty() && configurations.len() <= CONFIGURATIONS_LIMIT,
@@ -141,7 +141,8 @@ fn assert_proves(ops: &[Op], partition: &PartitionVerdict, evidence: &NonLineari
         }
     }
 
-    // The candidates: all the others, refused for a reason or leading nowhere. Equal crashed ones stand for one another.
+    // The candidates are all other operations, each refused or unhelpful. One crashed operation represents all equal
+    // ones.
     for (position, op) in before_end.iter().enumerate() {
         let operation = indices[inside[position]].0;
         let candidate = evidence.candidates.iter().find(|candidate| candidate.operation == operation);
@@ -174,7 +175,7 @@ fn the_search_agrees_with_brute_force_on_100_000_random_small_histories() {
     for number in 0..histories {
         let seed = Seed(0x1abe5).fork_index(number);
         let algorithms = [Algorithm::Auto, ALGORITHMS[number as usize % ALGORITHMS.len()]];
-        match assert_right(&small_history(seed), &algorithms, &format!("seed {seed}")) {
+        match assert_correct(&small_history(seed), &algorithms, &format!("seed {seed}")) {
             Validity::Valid => valid += 1,
             _ => invalid += 1,
         }
@@ -187,7 +188,7 @@ fn the_search_agrees_with_brute_force_on_100_000_random_small_histories() {
 }
 
 #[test]
-fn unique_values_are_decided_rightly_and_but_for_some_comparisons_in_polynomial_time() {
+fn unique_values_are_decided_in_polynomial_time_except_for_some_failed_comparisons() {
     let histories = histories(HISTORIES / 5 * 4);
     let (mut invalid, mut searched) = (0_u64, 0_u64);
     for number in 0..histories {
@@ -220,7 +221,7 @@ fn an_unknown_initial_value_is_any_that_explains_the_history() {
         let ops = small_history(seed);
         let is_explained = (0..2).all(|key| {
             let of_key: Vec<Timed> = ops.iter().filter(|op| op.key == key).map(Timed::of).collect();
-            // Nobody sees -1.
+            // No operation observes -1.
             (-1..4).any(|initial| brute_force::is_linearizable(&of_key, initial))
         });
         for initial in [Initial::Unknown, Initial::NotSaid] {
@@ -246,7 +247,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         (0..3_i64, 0..3_i64).prop_map(|(a, b)| Call::CasUnequal(a, b)),
     ];
     (call, 0..12_u64, proptest::option::weighted(0.8, 0..8_u64)).prop_map(|(call, invoked, length)| {
-        // A compare-and-set that failed completed.
+        // A failed compare-and-set has a completion.
         let length = if matches!(call, Call::CasUnequal(..)) { length.or(Some(3)) } else { length };
         Op { key: 0, call, invoked, completed: length.map(|length| invoked + length) }
     })
@@ -255,9 +256,9 @@ fn any_op() -> impl Strategy<Value = Op> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Histories of no register at all, which shrink.
+    /// Arbitrary histories, with shrinking.
     #[test]
     fn the_search_agrees_with_brute_force_on_arbitrary_intervals(ops in proptest::collection::vec(any_op(), 0..7)) {
-        assert_right(&ops, &ALGORITHMS, "arbitrary");
+        assert_correct(&ops, &ALGORITHMS, "arbitrary");
     }
 }

@@ -1,4 +1,4 @@
-//! Budgets hold, and what they cut short is unknown and says what made it hard.
+//! Time and memory limits are enforced, and a check that hits one is unknown and says why.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use labrys_history::{Event, EventKind, History, Process, Value};
 use crate::support::watched::{Asked, Watched};
 use crate::support::{Call, Op, history_of, mini, proofs};
 
-/// A history that no search of this kind can decide soon: many concurrent compare-and-sets on many values written twice, and a read of a
-/// value that never was, concurrent with all of them.
+/// Returns a hard history: many concurrent compare-and-sets on repeated values, and a concurrent read of an unwritten
+/// value.
 fn hard() -> History {
     let writes =
         (0..130).map(|n| Op { key: 0, call: Call::Write(n + 1), invoked: 0, completed: Some(1_000) });
@@ -36,14 +36,14 @@ fn linearizable_within(budget: Budget<'_>) -> CheckVerdict {
 }
 
 #[test]
-fn the_time_limit_is_kept_on_the_clock_that_was_handed_in() {
-    // A clock that moves a millisecond each time it is looked at.
+fn the_time_limit_is_measured_by_the_injected_clock() {
+    // The clock advances by a millisecond on each read.
     let readings = AtomicU64::new(0);
     let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
     let verdict = linearizable_within(Budget::unlimited().with_time_limit(&clock, Duration::from_millis(50)));
     assert_eq!(verdict.validity, Validity::Unknown);
     let (begin, end) = (
-        "Key 0: the time limit of 50ms ran out with an order for ",
+        "Key 0: the time limit of 50ms ran out after linearizing ",
         " of 261 completed operations; up to 261 at a time, and 0 crashed",
     );
     assert!(verdict.reason.starts_with(begin) && verdict.reason.ends_with(end), "{}", verdict.reason);
@@ -51,7 +51,7 @@ fn the_time_limit_is_kept_on_the_clock_that_was_handed_in() {
 }
 
 #[test]
-fn the_memory_limit_is_kept() {
+fn the_memory_limit_is_enforced() {
     let limit = 8 << 20;
     let verdict = linearizable_within(Budget::unlimited().with_memory_limit_bytes(limit));
     assert_eq!(verdict.validity, Validity::Unknown);
@@ -61,9 +61,9 @@ fn the_memory_limit_is_kept() {
     assert!(peak > limit / 4, "{peak}: given up long before the limit");
 }
 
-/// Seven texts of 1 KiB are appended to one key at the same time, in whatever order, and none was there afterwards: 13,700 states, 82 MiB.
+/// Seven concurrent appends of 1 KiB to one key, followed by a read that shows none: 13,700 states, 82 MiB.
 #[test]
-fn what_states_hold_on_the_heap_counts_as_memory() {
+fn heap_memory_of_states_counts_towards_the_limit() {
     let pair = |value| Value::vector([Value::Int(0), value]);
     let text = |n: u64| pair(Value::string(n.to_string().repeat(1 << 10)));
     let history = concurrent(7, "append", text, ("get", pair(Value::Nil), Value::string("none")));
@@ -77,7 +77,7 @@ fn what_states_hold_on_the_heap_counts_as_memory() {
 }
 
 #[test]
-fn a_caller_who_cancels_gets_unknown() {
+fn a_cancelled_check_is_unknown() {
     let cancelled = AtomicBool::new(true);
     let verdict = linearizable_within(Budget { cancelled: Some(&cancelled), ..Budget::unlimited() });
     assert_eq!(verdict.validity, Validity::Unknown);
@@ -88,7 +88,7 @@ fn a_caller_who_cancels_gets_unknown() {
 fn a_violation_that_another_initial_value_may_explain_is_unknown() {
     let history = mini::history("0 inv r; 0 ok 0; 0 inv w3; 0 ok; 0 inv w0; 0 ok");
     let validity_within = |limit_ms| {
-        // A clock that moves a millisecond each time it is looked at.
+        // The clock advances by a millisecond on each read.
         let readings = AtomicU64::new(0);
         let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
         let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_millis(limit_ms));
@@ -102,7 +102,7 @@ fn a_violation_that_another_initial_value_may_explain_is_unknown() {
 }
 
 #[test]
-fn a_violation_that_was_found_outweighs_a_partition_that_was_given_up() {
+fn an_invalid_partition_outweighs_an_undecided_one() {
     let (hard_events, bad_read) =
         (hard(), Op { key: 1, call: Call::Read(9), invoked: 0, completed: Some(1) });
     let (bad, _) = history_of(&[bad_read]);
@@ -115,11 +115,11 @@ fn a_violation_that_was_found_outweighs_a_partition_that_was_given_up() {
     let verdict = check(&History::from_validated(events), &config).unwrap();
     assert_eq!(verdict.validity, Validity::Invalid);
     let validities: Vec<_> = verdict.checks[0].partitions.iter().map(|p| p.validity).collect();
-    // Whether the other one was given up before or had its turn ended, it has no say.
+    // The other partition does not affect the verdict, whether it hit the limit or the end of its turn.
     assert_eq!(validities.last(), Some(&Validity::Invalid));
 }
 
-/// The verdict within so much work, and the work that it took: a step costs one, and one for each 128 bytes of the state.
+/// Returns the verdict under a work limit, and the work done. A step costs one, plus one per 128 bytes of state.
 fn checked_within<M: Model + 'static>(
     model: M,
     history: &History,
@@ -142,7 +142,7 @@ fn checked_within<M: Model + 'static>(
     (verdict, work.load(Ordering::Relaxed))
 }
 
-/// So many operations of one kind at the same time, and then one that nothing explains.
+/// Returns many concurrent operations of one kind, followed by an impossible one.
 fn concurrent(number: u64, f: &str, value: impl Fn(u64) -> Value, last: (&str, Value, Value)) -> History {
     let event = |index, process, kind, f: &str, value| {
         Event::new(index, index, Process::Client(process), kind, f, value)
@@ -154,7 +154,7 @@ fn concurrent(number: u64, f: &str, value: impl Fn(u64) -> Value, last: (&str, V
     History::from_validated(events)
 }
 
-/// What a search does between two looks, with the states of these histories.
+/// The work between two budget checks, for the states of these histories.
 const SLACK: u64 = 30_000;
 
 fn assert_held<M: Model + 'static>(make: impl Fn() -> M, history: &History, name: &str) {
@@ -186,7 +186,7 @@ fn the_time_limit_holds_where_states_are_large_and_many() {
     assert_held(Queue::default, &queue, "queue");
 }
 
-/// Long texts one after the other, and a wrong read at the end: the search is over soon, and telling of it takes as long as it did.
+/// Sequential long strings and a wrong final read: the explanation costs as much as the search.
 #[test]
 fn an_explanation_that_runs_out_of_time_says_so_and_leaves_the_verdict() {
     let pair = |value: Value| Value::vector([Value::Int(0), value]);
@@ -221,9 +221,9 @@ fn an_explanation_that_runs_out_of_time_says_so_and_leaves_the_verdict() {
     assert!(cut_short.contains("LongestLinearization"), "{cut_short:?}");
 }
 
-/// A register, whose values are written once: its polynomial algorithm bisects.
+/// A register with unique writes, so the polynomial algorithm bisects.
 #[test]
-fn a_bisection_that_runs_out_of_time_names_a_prefix_that_is_wrong_though_perhaps_not_the_shortest() {
+fn an_interrupted_bisection_still_reports_a_non_linearizable_prefix() {
     let write =
         |n: u64| Op { key: 0, call: Call::Write(n as i64 + 1), invoked: 10 * n, completed: Some(10 * n + 5) };
     let mut ops: Vec<Op> = (0..3_000).map(write).collect();
@@ -232,7 +232,7 @@ fn a_bisection_that_runs_out_of_time_names_a_prefix_that_is_wrong_though_perhaps
     let shortest = indices[3_000].1.unwrap();
     let (mut longer, mut exact) = (0, 0);
     for limit in 1..60 {
-        // A clock that moves each time that it is looked at.
+        // The clock advances on each read.
         let readings = AtomicU64::new(0);
         let clock = || Duration::from_millis(readings.fetch_add(1, Ordering::Relaxed));
         let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_millis(limit));

@@ -1,4 +1,4 @@
-//! What a person is told. That it is *true* is tested in [`crate::agreement`]; here are the words.
+//! The text of explanations. [`crate::agreement`] tests that they are true.
 
 use labrys_checker::linearizable::{Algorithm, Completed, Decision, Interval, STEPS_LIMIT, decide};
 use labrys_checker::models::{Register, RegisterCall};
@@ -18,13 +18,13 @@ fn evidence_on(text: &str) -> NonLinearizable {
     proofs(&verdict_on(text))[0].1.clone()
 }
 
-/// A line for each candidate.
+/// Returns one line for each candidate.
 fn refused(candidates: &[Candidate]) -> String {
     let line = |one: &Candidate| format!("? {} {}: {}\n", one.operation, one.description, one.reason);
     candidates.iter().map(line).collect()
 }
 
-/// The evidence as text, a line for each step and candidate.
+/// Formats the evidence, with one line for each step and candidate.
 fn explained(evidence: &NonLinearizable) -> String {
     let steps = evidence.longest_linearization.iter();
     let steps = steps.map(|step| format!("{} {} | {}\n", step.operation, step.description, step.state));
@@ -81,7 +81,7 @@ fn the_reason_names_the_key_and_counts_the_keys_that_were_not_checked() {
     let verdict = verdict_on(text);
     assert_eq!(
         verdict.checks[0].reason,
-        "Key \"a\" is not linearizable: #2 (process 0) read 2, but only 1 was possible. No operation wrote 2. 1 more \
+        "Read of an unwritten value on key \"a\": #2 (process 0) read 2, but only 1 was possible. No operation wrote 2. 1 more \
          key is not checked."
     );
     assert_eq!(verdict.checks[0].partitions.len(), 1);
@@ -93,19 +93,19 @@ fn the_reason_of_a_stale_read_names_first_the_write_that_it_missed() {
     for (text, reason) in [
         (
             format!("{during}; 3 inv w4; 3 ok; 3 inv r; 3 ok 0; 0 ok; 1 ok; 2 ok"),
-            "#5 (process 3) read 0, although write 4 (#3) had already finished. Possible were 4, 1, 2 and 3. 0 is the initial value.",
+            "Stale read: #5 (process 3) read 0 after write 4 (#3) had completed. Only 4, 1, 2 or 3 was possible. 0 is the initial value.",
         ),
         (
             "0 inv w7; 0 ok; 0 inv c7>8; 0 ok; 1 inv r; 1 ok 7".to_owned(),
-            "#4 (process 1) read 7, although cas 7 → 8 (#2) had already finished. Only 8 was possible. 7 was written by #0 (process 0).",
+            "Stale read: #4 (process 1) read 7 after cas 7 → 8 (#2) had completed. Only 8 was possible. 7 was written by #0 (process 0).",
         ),
         (
             format!("{during}; 3 inv w4; 4 inv w5; 5 inv r; 5 ok 9; 0 ok; 1 ok; 2 ok; 3 ok; 4 ok"),
-            "#5 (process 5) read 9, but only 0, 1, 2, 3 and 2 more were possible. No operation wrote 9.",
+            "Read of an unwritten value: #5 (process 5) read 9, but only 0, 1, 2, 3 or 2 more was possible. No operation wrote 9.",
         ),
     ] {
         let verdict = verdict_on(&text);
-        assert_eq!(verdict.checks[0].reason, format!("The history is not linearizable: {reason}"));
+        assert_eq!(verdict.checks[0].reason, reason);
     }
 }
 
@@ -118,14 +118,14 @@ fn the_reason_names_a_newer_value_or_a_possible_state_if_real_time_allows_the_re
             "#5 (process 2) read 1, but #3 (process 2) had already read the newer value 2. 1 was written by #0 (process 0).",
         ),
         (
-            // The value is there twice, so the newer value alone explains nothing.
+            // The register held the value twice, so a newer value proves nothing.
             "0 inv w1; 0 ok; 0 inv w1; 0 ok",
-            "#7 (process 2) read 1, but with the other results, only other values were possible, e.g. register = 2. 1 was \
+            "Non-linearizable read: #7 (process 2) read 1, but the other operations allow only other values, e.g. register = 2. 1 was \
              written by #2 (process 0).",
         ),
     ] {
         let verdict = verdict_on(&format!("{before}; {after}"));
-        assert_eq!(verdict.checks[0].reason, format!("The history is not linearizable: {reason}"));
+        assert_eq!(verdict.checks[0].reason, reason);
     }
 }
 
@@ -181,7 +181,7 @@ fn a_linearization_is_given_as_a_witness() {
     assert_eq!(decision, Decision::Linearizable(vec![0, 2, 1, 4]));
 }
 
-/// The configurations as text, a line for each with its candidates.
+/// Formats the configurations, with one line for each and its candidates.
 fn surviving(evidence: &NonLinearizable) -> String {
     let configurations = evidence.surviving.configurations.iter().map(|one| {
         let candidates = refused(&one.candidates);
@@ -192,7 +192,7 @@ fn surviving(evidence: &NonLinearizable) -> String {
 
 #[test]
 fn the_surviving_configurations_are_shown_with_the_reasons_of_the_model() {
-    // The first write may be done before the second or behind it; without it, less would be possible.
+    // The first write may precede or follow the second; configurations without it are dominated.
     let evidence = evidence_on("0 inv w1; 1 inv w2; 2 inv c2>7; 1 ok; 3 inv r; 3 ok 5; 0 ok; 2 ok");
     assert_eq!(
         surviving(&evidence),
@@ -240,7 +240,7 @@ fn a_valid_partition_includes_its_linearization_on_request() {
 fn a_failed_explanation_is_reported_and_does_not_change_the_verdict() {
     let history = mini::history("0 inv w1; 0 ok; 1 inv r; 1 ok 5");
     for is_without_words in [false, true] {
-        // It fails when it is asked for words, or for what may be left out.
+        // The model panics when it is asked for a description or a role.
         let watch = move |asked: Asked| {
             assert!(asked != Asked::Role && !(is_without_words && asked == Asked::Call), "on purpose");
         };

@@ -1,4 +1,4 @@
-//! Minimal counterexamples are counterexamples, and minimal; and what may be left out makes no violation.
+//! Minimal counterexamples are non-linearizable and minimal, and the removal rules never create a violation.
 
 use labrys_checker::linearizable::Interval;
 use labrys_checker::models::{Register, RegisterCall};
@@ -13,7 +13,7 @@ use crate::support::brute_force::{self, Timed};
 use crate::support::generate::{self, Shape};
 use crate::support::{Op, histories, history_of, interval_of, mini, proofs, unit};
 
-/// The number of random histories, if the environment does not say otherwise.
+/// Default number of random histories.
 const HISTORIES: u64 = 20_000;
 
 fn small_history(seed: Seed, spoilt: bool) -> Vec<Op> {
@@ -69,7 +69,7 @@ fn operations_removed_by_the_rules_of_a_register_never_make_a_valid_history_inva
     assert!(removals > HISTORIES && writes > HISTORIES / 4, "{removals} removals, {writes} of more than one");
 }
 
-/// The operations of the prefix up to the event `end`, as the checker reduces it: what completes later may be left out.
+/// Returns the prefix up to the event `end`, in which operations that complete later are optional.
 fn prefix(ops: &[Op], evidence: &NonLinearizable) -> Vec<(u64, Op)> {
     let (_, indices) = history_of(ops);
     let last = (0..ops.len()).find(|&p| indices[p].1 == Some(evidence.prefix_end)).expect("a completion");
@@ -87,7 +87,7 @@ fn prefix(ops: &[Op], evidence: &NonLinearizable) -> Vec<(u64, Op)> {
 
 fn assert_minimal(ops: &[Op], evidence: &NonLinearizable, minimal: &MinimalHistory, context: &str) {
     assert!(minimal.is_minimal, "{context}");
-    // What changes nothing and is in flight at the end is not in it.
+    // Pure operations in flight at the end are dropped.
     let mut prefix = prefix(ops, evidence);
     prefix.retain(|(_, op)| op.completed.is_some() || brute_force::is_write(op.call));
     let all: Vec<Op> = prefix.iter().map(|(_, op)| *op).collect();

@@ -1,4 +1,4 @@
-//! The online check says the same as the check of the whole history, and forgets what it has checked.
+//! The online check agrees with the offline check, and releases the operations that it has checked.
 
 use labrys_checker::linearizable::Algorithm;
 use labrys_checker::models::{Register, Set};
@@ -23,7 +23,7 @@ fn status_of(checker: &Linearizable, history: &History) -> Status {
     online.finish().unwrap().clone()
 }
 
-/// The earliest violation of any key, as the check of the whole history has it.
+/// Returns the earliest violation on any key, according to the offline check.
 fn earliest_violation(history: &History) -> Option<Violation> {
     let mut config =
         CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap().checking_all(true);
@@ -72,7 +72,7 @@ fn a_violation_is_reported_when_all_earlier_operations_have_ended() {
     let mut online = checker.online(Budget::unlimited());
     let has_violation: Vec<bool> =
         history.events().iter().map(|event| *online.event(event).unwrap() != Status::Fine).collect();
-    // The write that is open might still turn out to explain the read of 5.
+    // The open write might still explain the read of 5.
     assert_eq!(has_violation, [false, false, false, false, false, true, true, true]);
     let violation = Violation { key: None, prefix_end: 2, operation: 1 };
     assert_eq!(online.finish().unwrap(), &Status::Violated(violation));
@@ -100,7 +100,7 @@ fn memory_of_checked_operations_is_released() {
     assert!((4..40).contains(&most), "{most}");
 }
 
-/// Two removals of what is not there, at the same time: neither makes the set forget what else is in it.
+/// Two concurrent removals of absent elements must not be treated as blind writes.
 #[test]
 fn concurrent_removals_keep_the_other_elements_of_the_state() {
     let history = mini::history(

@@ -1,4 +1,4 @@
-//! The checker and the histories of `labrys-synthetic`, which are right or wrong by construction: neither knows the other.
+//! The checker agrees with `labrys-synthetic`, whose histories are valid or invalid by construction.
 
 use labrys_checker::transactions::DataModel;
 use labrys_checker::verdict::Validity;
@@ -6,7 +6,7 @@ use labrys_checker::{CheckConfig, Isolation, check};
 use labrys_seed::Seed;
 use labrys_synthetic::{Object, Recipe, Values};
 
-/// Every small recipe on `object`, with keys or without.
+/// Returns all small recipes for `object`, with and without keys.
 fn recipes(object: Object, keys: usize) -> Vec<Recipe> {
     let mut recipes = Vec::new();
     for clients in [1, 2, 4, 7] {

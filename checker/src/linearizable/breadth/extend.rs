@@ -1,16 +1,16 @@
-//! How a configuration is extended by sequences of operations in flight: the steps of [`Breadth`] between two completions.
+//! The steps of [`Breadth`] between two completions: extending a configuration by operations in flight.
 
 use super::super::compiled::{CallId, Compiled, REFUSED, StateId};
 use super::super::crashed::CrashSetId;
-use super::super::frontier::{Bits, Configuration, append, both, clear, has, meet, set, union, without};
+use super::super::frontier::{Bits, Configuration, append, intersection, clear, has, intersects, set, union, difference};
 use super::super::problem::{Group, NONE};
 use super::super::search::{Taken, UNCOUNTED};
 use super::{Breadth, Item, Move, Options};
 use crate::budget::{Account, Exhausted};
 
 impl<const W: usize> Breadth<'_, W> {
-    /// A configuration that is closed under pure operations, reached from one in which the operation that completes was done
-    /// or not: a survivor if it just became so; and something to extend, if it is new and the operation can still be used.
+    /// Records a configuration that is closed under pure operations. It survives if the completing operation, in
+    /// `slot`, has just become done. It is queued for extension if it is new and that operation can still be used.
     pub(super) fn reach(
         &mut self,
         configuration: Configuration<W>,
@@ -35,7 +35,7 @@ impl<const W: usize> Breadth<'_, W> {
         account: &mut Account<'_>,
     ) -> Result<(), Exhausted> {
         let from = self.seen.members[item.number as usize];
-        if !self.is_hopeful(from.state) {
+        if !self.is_feasible(from.state) {
             return Ok(());
         }
         let options = self.options(from.state);
@@ -50,7 +50,7 @@ impl<const W: usize> Breadth<'_, W> {
             }
             match step.taken {
                 Taken::Entry(entry) => {
-                    if is_to_be_tried(&from, &step) {
+                    if should_try(&from, &step) {
                         self.take(&from, entry, &step, options, slot);
                     }
                 }
@@ -60,24 +60,23 @@ impl<const W: usize> Breadth<'_, W> {
         Ok(())
     }
 
-    /// Whether the operation that completes is legal in some state that leads on from `state`. Every operation in flight and
-    /// every crashed one may take effect any number of times here, so this is never false where there is hope. Only asked
-    /// where states are few.
-    fn is_hopeful(&mut self, state: StateId) -> bool {
+    /// Returns whether the completing operation is legal in some state reachable from `state`. This over-approximates:
+    /// operations in flight and crashed ones may repeat. Always `true` unless the state space is small.
+    fn is_feasible(&mut self, state: StateId) -> bool {
         if !self.facts.has_few_states {
             return true;
         }
-        if let Some(is_hopeful) = self.options(state).is_hopeful {
-            return is_hopeful;
+        if let Some(is_feasible) = self.options(state).is_feasible {
+            return is_feasible;
         }
         let completing = self.problem.completes[self.level as usize];
         let call = self.problem.entries[completing as usize].call;
         let mut reached = vec![state];
         let mut next = 0;
-        let is_hopeful = loop {
+        let is_feasible = loop {
             let Some(&state) = reached.get(next) else { break false };
             let options = self.options(state);
-            let is_known = options.is_hopeful == Some(true);
+            let is_known = options.is_feasible == Some(true);
             if is_known || self.compiled.step(state, call) != REFUSED {
                 break true;
             }
@@ -88,8 +87,8 @@ impl<const W: usize> Breadth<'_, W> {
             }
             next += 1;
         };
-        self.options.get_mut(&state).expect("asked for above").is_hopeful = Some(is_hopeful);
-        is_hopeful
+        self.options.get_mut(&state).expect("asked for above").is_feasible = Some(is_feasible);
+        is_feasible
     }
 
     fn take(&mut self, from: &Configuration<W>, entry: u32, step: &Move<W>, options: Options<W>, slot: u32) {
@@ -100,20 +99,20 @@ impl<const W: usize> Breadth<'_, W> {
         if step.next != from.state {
             to.done = union(&to.done, &self.options(step.next).pure);
         }
-        if !step.forgets {
+        if !step.is_blind_write {
             to.path = self.paths.push(from.path, Taken::Entry(entry), self.level, NONE);
             return self.reach(to, slot, has(&from.done, slot), None);
         }
-        to.done = union(&to.done, &both(&self.forgetting, &to.available));
+        to.done = union(&to.done, &intersection(&self.blind_writes, &to.available));
         let mut is_alone = true;
         for number in options.start..options.end {
             let other = self.moves[number];
-            let Taken::Entry(forgotten) = other.taken else { continue };
-            if !has(&to.done, other.slot) && is_to_be_tried(from, &other) {
+            let Taken::Entry(hidden) = other.taken else { continue };
+            if !has(&to.done, other.slot) && should_try(from, &other) {
                 is_alone = false;
                 let mut to = to;
                 set(&mut to.done, other.slot);
-                to.path = self.paths.push(from.path, Taken::Entry(entry), self.level, forgotten);
+                to.path = self.paths.push(from.path, Taken::Entry(entry), self.level, hidden);
                 self.reach(to, slot, has(&from.done, slot), None);
             }
         }
@@ -124,14 +123,14 @@ impl<const W: usize> Breadth<'_, W> {
     }
 
     fn take_crashed(&mut self, from: &Configuration<W>, group: u32, step: &Move<W>, slot: u32) {
-        if meet(&step.equal, &from.available) {
+        if intersects(&step.equal, &from.available) {
             return;
         }
         let Some(used) = self.with_one_more(from.used, group) else { return };
         let pure = self.options(step.next).pure;
         let is_useful = step.enables_crashed
-            || meet(&step.enables, &from.available)
-            || without(&pure, &from.done) != [0; W];
+            || intersects(&step.enables, &from.available)
+            || difference(&pure, &from.done) != [0; W];
         if !is_useful {
             return;
         }
@@ -143,11 +142,11 @@ impl<const W: usize> Breadth<'_, W> {
         self.reach(to, slot, has(&from.done, slot), before);
     }
 
-    /// The set with one more of the group, if there is one more.
+    /// Returns `used` with one more use of `group`, or `None` if the group is used up.
     fn with_one_more(&mut self, used: CrashSetId, group: u32) -> Option<CrashSetId> {
         let (number, arrivals) = if self.counted[group as usize] {
             (group, &self.problem.groups[group as usize].arrivals)
-        } else if self.counts_the_rest {
+        } else if self.counts_total {
             (UNCOUNTED, &self.uncounted_arrivals)
         } else {
             return Some(used);
@@ -157,7 +156,7 @@ impl<const W: usize> Breadth<'_, W> {
             .then(|| self.crash_sets.with_one_more(used, number))
     }
 
-    /// What can be done in a state at the present level.
+    /// Returns the legal steps from `state` at the current level. Cached.
     pub(super) fn options(&mut self, state: StateId) -> Options<W> {
         if let Some(&options) = self.options.get(&state) {
             return options;
@@ -180,7 +179,7 @@ impl<const W: usize> Breadth<'_, W> {
                     taken: Taken::Entry(number),
                     next,
                     slot: entry.slot,
-                    forgets: self.facts.overwriting[entry.call as usize],
+                    is_blind_write: self.facts.blind_writes[entry.call as usize],
                     equal,
                     enables: [0; W],
                     enables_crashed: false,
@@ -193,7 +192,7 @@ impl<const W: usize> Breadth<'_, W> {
             }
             self.add_crashed(state, group as u32);
         }
-        let options = Options { pure, start, end: self.moves.len(), is_hopeful: None };
+        let options = Options { pure, start, end: self.moves.len(), is_feasible: None };
         self.options.insert(state, options);
         options
     }
@@ -220,7 +219,7 @@ impl<const W: usize> Breadth<'_, W> {
         if next == REFUSED || next == state {
             return;
         }
-        // Stops at the first that is enough: each look may be at a state that was never seen.
+        // Stop at the first hit: each test may create a new state.
         let compiled = &mut self.compiled;
         let mut there = self.problem.groups.iter().take_while(|group| group.arrivals[0] <= self.level);
         let enables_crashed = there.any(|other| is_enabled(compiled, state, next, other.call));
@@ -235,20 +234,20 @@ impl<const W: usize> Breadth<'_, W> {
         }
         let equal = self.equal(&self.in_flight, call);
         let taken = Taken::Crashed(group);
-        self.moves.push(Move { taken, next, slot: 0, forgets: false, equal, enables, enables_crashed });
+        self.moves.push(Move { taken, next, slot: 0, is_blind_write: false, equal, enables, enables_crashed });
     }
 }
 
-/// Whether a call that is legal behind a crashed operation would not have done the same before it.
+/// Returns whether `call` is legal in `next`, with another outcome than in `state`.
 fn is_enabled(compiled: &mut Compiled<'_>, state: StateId, next: StateId, call: CallId) -> bool {
     let after = compiled.step(next, call);
     after != REFUSED && compiled.step(state, call) != after
 }
 
-/// Whether an operation in flight is available, and no equal one is to be tried in its place.
-fn is_to_be_tried<const W: usize>(from: &Configuration<W>, step: &Move<W>) -> bool {
-    let earlier = both(&step.equal, &from.available);
+/// Returns whether an operation in flight is available and no equal one takes precedence.
+fn should_try<const W: usize>(from: &Configuration<W>, step: &Move<W>) -> bool {
+    let earlier = intersection(&step.equal, &from.available);
     let is_done = has(&from.done, step.slot);
     has(&from.available, step.slot)
-        && if is_done || step.forgets { earlier == [0; W] } else { without(&earlier, &from.done) == [0; W] }
+        && if is_done || step.is_blind_write { earlier == [0; W] } else { difference(&earlier, &from.done) == [0; W] }
 }

@@ -1,40 +1,40 @@
-//! [`Breadth`]: the breadth-first search, level by level.
+//! The breadth-first search, level by level.
 //!
-//! After Lowe's just-in-time linearization ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29, 2017,
-//! section 3) and Knossos's `linear`. Only a completion forces work: the configurations in which its operation is done
-//! survive, the others are extended by sequences of operations in flight that end in it. An order of the history, cut
-//! behind the operations of the completions 0, 1, … one after the other, is such sequences, for what stands before an
-//! operation was invoked before that completed. The first completion that leaves nothing ends the shortest prefix that
-//! cannot be linearized.
+//! This is Lowe's just-in-time linearization ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29,
+//! 2017, section 3), as in Knossos's `linear`. Only a completion forces work: configurations in which its operation is
+//! done survive, and the others are extended by sequences of operations in flight that end in it. Any linearization
+//! splits into such sequences when it is cut after the operations of completions 0, 1, …, because whatever precedes an
+//! operation was invoked before that operation completed. The first completion that no configuration survives ends the
+//! shortest non-linearizable prefix.
 //!
-//! # What is not searched, and why nothing is lost
+//! # Pruning rules and their proof
 //!
-//! Fix an order of the history as far as some level that uses the fewest crashed operations, and these as late as possible. The claim: after
-//! each level there is a configuration that *follows* it, that is, has the state of the order cut at that level, at least the bits of
-//! it (cut operations done, others available), and has used no more crashed operations. By induction over the steps of the
-//! order each rule keeps such a configuration.
+//! Fix an order up to some level that uses the fewest crashed operations, as late as possible. Claim: after each level,
+//! some configuration *follows* this order. That is, it has the state of the order cut at that level, has at least its
+//! bits (operations before the cut are done, the others available), and has used no more crashed operations. By
+//! induction over the steps, each rule keeps such a configuration.
 //!
-//! - **Dominance.** ([`super::frontier`]) What dominates one that follows, follows.
-//! - **Pure operations** in flight that are legal are done at once, whenever the state changes and when they are invoked: a
-//!   bit more.
-//! - **Equal calls in flight.** Of available operations with equal calls, that which completes first is taken, unless it is
-//!   done already and the other is not: exchanging them in the order keeps it one, as in the depth-first search.
-//! - **Crashed operations**: after equal ones in flight, never without effect, and only if something follows that would not
-//!   be the same without. An order with the fewest has no other. Changes of a set are used only if an operation in flight can observe them: an
-//!   order in which they come as late as possible has no other, as in the depth-first search.
-//! - **What is forgotten.** Let w be an operation that forgets the state ([`super::domain`]), taken now. Any other such
-//!   operation in flight may stand directly before w, with no difference to any state. So they all become done, and stay
-//!   available: if one is used later for its effect, it just does not stand there. Neither does it matter to the others whether it
-//!   does. And one operation y of any kind that is legal in the state before w may stand before all these: it becomes done as
-//!   well and stays available. (Only one: a second one might be legal only behind the first.) So of the sets of forgotten
-//!   writes only the empty one is searched. This adds bits, and hence nothing is lost; that each bit is true is what has just been
-//!   said, and [`super::path`] makes the order of it.
+//! - **Dominance** ([`super::frontier`]). A configuration that dominates a follower is a follower.
+//! - **Pure operations** in flight are marked done as soon as they are legal. This only adds a bit.
+//! - **Equal calls in flight.** Of available operations with equal calls, the one that completes first is taken, unless
+//!   it is done and the other is not. Swapping them preserves the order's validity, as in the depth-first search.
+//! - **Crashed operations** are used only after equal ones in flight, only if they change the state, and only if they
+//!   enable a step. An order with the fewest crashed operations uses no others. Changes of a set are used only if an
+//!   operation in flight can observe them, which holds in an order that has them as late as possible.
+//! - **Hidden writes.** Let w be a blind write ([`super::domain`]) that is taken now. Any other blind write in flight
+//!   can be placed directly before w without affecting any later state. So all of them become done and stay available:
+//!   one that is used later for its effect is simply not placed here, which does not affect the others. In addition,
+//!   one operation y of any kind that is legal in the state before w can be placed before all of them, and also becomes
+//!   done and stays available. (Only one, because a second might be legal only after the first.) Subsets of hidden
+//!   writes are therefore never enumerated. The rule only adds bits, so it loses nothing, and [`super::path`]
+//!   constructs the order that justifies them.
 //!
-//! # Width
+//! # Beam width
 //!
-//! A search of a width keeps that many configurations after each level, those with the most bits. A linearizable history mostly
-//! needs few. If such a search comes to the end of the history, it has found an order; if it dies out without having thrown
-//! anything away, there is none; otherwise it goes back to where it threw something away first, and is four times as wide.
+//! After each level the search keeps at most `width` configurations, those with the most bits. A linearizable history
+//! usually needs few. If the search reaches the end, it has a linearization. If it dies out without having discarded
+//! anything, there is none. Otherwise it returns to the first level at which it discarded something, with four times
+//! the width.
 
 mod extend;
 
@@ -42,36 +42,36 @@ use rustc_hash::FxHashMap;
 
 use super::compiled::{Compiled, StateId, WORK_PER_STEP};
 use super::crashed::CrashSets;
-use super::domain::{Domain, overwriting};
+use super::domain::{Domain, blind_writes};
 use super::erased::{Erased, State};
-use super::frontier::{Antichain, Bits, Configuration, both, clear, has, set, union, without};
+use super::frontier::{Antichain, Bits, Configuration, intersection, clear, has, set, union, difference};
 use super::path::{PathId, Paths, Start};
 use super::problem::{Entry, Problem};
 use super::search::{Found, Taken};
 use crate::budget::{Account, Exhausted, Meter, Pace, Pulse};
 use crate::model::Model;
 
-/// Survivors that are looked through between two looks at the clock.
+/// Survivors processed between two budget checks.
 const SURVIVORS_PER_CHECK: usize = 1 << 12;
-/// The first width.
+/// Initial beam width.
 const WIDTH: usize = 4;
-/// So many times the width may survive a level before the best are kept.
+/// A level stops generating survivors at this multiple of the width.
 const SURVIVORS_PER_WIDTH: usize = 4;
-/// So many times the width may be looked at in one level.
+/// A level extends at most this multiple of the width.
 const CHECKS_PER_WIDTH: usize = 16;
 
-/// What is known of a problem's operations beyond [`Problem`].
+/// Derived data that the breadth-first search needs in addition to [`Problem`].
 pub(crate) struct Facts {
-    /// The level from which an entry is in flight.
+    /// The level at which each entry comes in flight.
     pub arrival: Vec<u32>,
-    /// For each call whether it forgets the state.
-    pub overwriting: Vec<bool>,
-    /// Whether there are few states ([`super::domain`]).
+    /// For each call, whether it is a blind write.
+    pub blind_writes: Vec<bool>,
+    /// Whether the state space is small ([`super::domain`]).
     pub has_few_states: bool,
 }
 
 impl Facts {
-    /// The facts of a search from these states.
+    /// Computes the facts for a search that begins in one of `starts`.
     pub fn of(model: Erased<'_>, problem: &Problem, starts: &[State]) -> Facts {
         let mut arrival = vec![0; problem.entries.len()];
         for level in 0..problem.completes.len() {
@@ -79,16 +79,16 @@ impl Facts {
             arrival[start..end].fill(level as u32);
         }
         let domain = Domain::of(model, &problem.calls, starts);
-        let overwriting = overwriting(model, &problem.calls, domain.as_ref());
-        Facts { arrival, overwriting, has_few_states: domain.is_some() }
+        let blind_writes = blind_writes(model, &problem.calls, domain.as_ref());
+        Facts { arrival, blind_writes, has_few_states: domain.is_some() }
     }
 
-    pub fn forgets(&self, taken: Taken, problem: &Problem) -> bool {
-        self.overwriting[problem.call_of(taken) as usize]
+    pub fn is_blind_write(&self, taken: Taken, problem: &Problem) -> bool {
+        self.blind_writes[problem.call_of(taken) as usize]
     }
 }
 
-/// Puts entries in order of their completions: one sort, whatever the width of configurations.
+/// Sorts entries by completion. Not generic, so that the sort is compiled once.
 fn sort_by_level(in_flight: &mut [u32], entries: &[Entry]) {
     in_flight.sort_unstable_by_key(|&entry| entries[entry as usize].level);
 }
@@ -98,59 +98,61 @@ fn sort_by_level(in_flight: &mut [u32], entries: &[Entry]) {
 struct Move<const W: usize> {
     taken: Taken,
     next: StateId,
-    /// Of an operation in flight.
+    /// Unused for a crashed operation.
     slot: u32,
-    /// Whether it forgets the state; never of a crashed one.
-    forgets: bool,
-    /// Operations in flight with the same call that complete earlier; for a crashed one, all of them.
+    /// Always `false` for a crashed operation.
+    is_blind_write: bool,
+    /// Operations in flight with an equal call that complete earlier; for a crashed operation, all of them.
     equal: Bits<W>,
-    /// Of a crashed one: operations in flight that go on otherwise than without it, and whether crashed ones do.
+    /// For a crashed operation: the operations in flight that it enables, and whether it enables a crashed one.
     enables: Bits<W>,
     enables_crashed: bool,
 }
 
-/// What can be done in a state, at the present level.
+/// The legal steps from a state at the current level.
 #[derive(Clone, Copy, Debug)]
 struct Options<const W: usize> {
     /// Pure operations in flight that are legal.
     pure: Bits<W>,
     start: usize,
     end: usize,
-    /// Whether the operation that completes can be legal after some steps from here, if all in flight could be repeated.
-    is_hopeful: Option<bool>,
+    /// Cached result of `is_feasible`.
+    is_feasible: Option<bool>,
 }
 
 /// A configuration to extend.
 #[derive(Clone, Copy, Debug)]
 struct Item {
     number: u32,
-    /// The state before the crashed operation that led to it and did nothing else.
+    /// If the last step was a crashed operation that set no bit, the state before it.
     before: Option<StateId>,
 }
 
-/// A breadth-first search in progress; `W` words of 64 slots.
+/// A breadth-first search with up to 64 · `W` slots.
 pub(crate) struct Breadth<'p, const W: usize> {
     problem: &'p Problem,
     facts: Facts,
     pub compiled: Compiled<'p>,
     pub crash_sets: CrashSets,
     counted: &'p [bool],
-    counts_the_rest: bool,
+    counts_total: bool,
     uncounted_arrivals: Vec<u32>,
     goal: u32,
     pub level: u32,
     pub furthest: u32,
     pub frontier: Vec<Configuration<W>>,
-    /// Slots whose operations the first frontier knows already.
+    /// Slots of the operations that the initial frontier already accounts for.
     known: Bits<W>,
     start: Start,
     width: usize,
-    /// Where something was thrown away first.
+    /// The first level at which configurations were discarded, and the frontier before it.
     checkpoint: Option<(u32, Vec<Configuration<W>>)>,
     paths: Paths,
-    /// Operations in flight that change the state, in order of completion; their slots; those that forget the state; the pure ones.
+    /// The non-pure entries in flight, sorted by completion.
     in_flight: Vec<u32>,
-    forgetting: Bits<W>,
+    /// Slots of the blind writes in flight.
+    blind_writes: Bits<W>,
+    /// The pure entries in flight.
     pure: Vec<u32>,
     options: FxHashMap<StateId, Options<W>>,
     moves: Vec<Move<W>>,
@@ -164,8 +166,8 @@ pub(crate) struct Breadth<'p, const W: usize> {
 }
 
 impl<'p, const W: usize> Breadth<'p, W> {
-    /// A search that has not begun, and counts the uses of the groups for which `counted` says so, as
-    /// [`super::search::Search`] does. It stops at the level `goal`, or at the end.
+    /// Creates a search that counts the `counted` groups, like [`super::search::Search`]. It stops at level `goal`, or
+    /// at the end.
     pub fn new(model: Erased<'p>, problem: &'p Problem, counted: &'p [bool], goal: Option<u32>) -> Self {
         let goal = goal.unwrap_or(u32::MAX);
         Breadth {
@@ -174,12 +176,13 @@ impl<'p, const W: usize> Breadth<'p, W> {
         }
     }
 
-    /// The same, of that width at first.
+    /// Sets the initial beam width.
     pub fn with_width(self, width: usize) -> Self {
         Breadth { width, ..self }
     }
 
-    /// Begins with these configurations, which know the operations in the slots `known`, and crash sets of `sets`.
+    /// Sets the initial frontier. It already accounts for the slots in `known`, and its crash sets are interned in
+    /// `sets`.
     pub fn begin(&mut self, frontier: Vec<Configuration<W>>, known: Bits<W>, sets: CrashSets) {
         let entries = (0..self.problem.arrivals[1]).zip(&self.problem.entries);
         let done = entries.filter(|(_, entry)| has(&known, entry.slot)).map(|(number, _)| number).collect();
@@ -187,18 +190,19 @@ impl<'p, const W: usize> Breadth<'p, W> {
         (self.frontier, self.known, self.crash_sets) = (frontier, known, sets);
     }
 
-    /// The orders that lead to the configurations at the present level, if the search began with one.
+    /// Returns the order that leads to each configuration of the frontier. The initial frontier must have had a single
+    /// one.
     pub fn orders(&mut self, meter: &Meter<'_>) -> Result<Vec<Vec<Taken>>, Exhausted> {
         let ends: Vec<PathId> = self.frontier.iter().map(|one| one.path).collect();
         ends.into_iter().map(|end| self.order_to(end, meter)).collect()
     }
 
-    /// Whether nothing was thrown away on the way here.
+    /// Returns whether no configuration was discarded so far.
     pub fn is_complete(&self) -> bool {
         self.checkpoint.is_none()
     }
 
-    /// Whether anything survives up to the goal; if not, the level is that of the completion that leaves nothing.
+    /// Returns whether any configuration survives to the goal. If not, `level` is the completion that none survives.
     pub fn advance_to_goal(&mut self, account: &mut Account<'_>) -> Result<bool, Exhausted> {
         while self.level < self.goal {
             if !self.advance(account)? {
@@ -208,8 +212,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
         Ok(true)
     }
 
-    /// A search of unlimited width that asks `compiled`, up to the level `goal`; for one that goes on where another stopped, in states
-    /// that `compiled` knows.
+    /// Creates a search of unlimited width up to level `goal`, to continue from states that are interned in `compiled`.
     pub fn resumed(
         model: Erased<'p>,
         problem: &'p Problem,
@@ -231,7 +234,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
             compiled,
             crash_sets: CrashSets::new(),
             counted,
-            counts_the_rest: !model.is_finite(),
+            counts_total: !model.is_finite(),
             uncounted_arrivals: problem.uncounted_arrivals(counted),
             goal: goal.min(problem.completes.len() as u32),
             level: 0,
@@ -243,7 +246,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
             checkpoint: None,
             paths: Paths::default(),
             in_flight: Vec::new(),
-            forgetting: [0; W],
+            blind_writes: [0; W],
             pure: Vec::new(),
             options: FxHashMap::default(),
             moves: Vec::new(),
@@ -271,7 +274,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
             + self.options.capacity() * (size_of::<Options<W>>() + 8)
     }
 
-    /// Searches until there is an answer, `account` is overdrawn, or about `steps` more steps were tried: then `None`.
+    /// Runs until it has an answer or the budget runs out. Returns `None` after about `steps` more steps.
     pub fn run(&mut self, steps: u64, account: &mut Account<'_>) -> Option<Found> {
         let until = self.steps.saturating_add(steps);
         self.pulse.pause();
@@ -315,7 +318,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
     fn widen(&mut self, level: u32, frontier: Vec<Configuration<W>>) {
         self.width = self.width.saturating_mul(4);
         (self.level, self.frontier) = (level, frontier);
-        (self.in_flight, self.pure, self.forgetting) = (Vec::new(), Vec::new(), [0; W]);
+        (self.in_flight, self.pure, self.blind_writes) = (Vec::new(), Vec::new(), [0; W]);
         for entry in 0..self.problem.arrivals[level as usize] {
             if self.problem.entries[entry as usize].level >= level {
                 self.put_in_flight(entry);
@@ -324,8 +327,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
         sort_by_level(&mut self.in_flight, &self.problem.entries);
     }
 
-    /// Goes past the completion of the present level; `false` if nothing survives it: then the frontier is as it was, with what is in
-    /// flight at that completion.
+    /// Processes the current completion. Returns `false` if nothing survives it; the frontier then holds the
+    /// configurations just before it.
     fn advance(&mut self, account: &mut Account<'_>) -> Result<bool, Exhausted> {
         self.check_if_due(account)?;
         self.collect_paths();
@@ -366,7 +369,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
         Ok(true)
     }
 
-    /// Looks at the budget if some steps were tried since the last time, or the model worked much.
+    /// Checks the budget if enough steps or model work have accumulated.
     fn check_if_due(&mut self, account: &mut Account<'_>) -> Result<(), Exhausted> {
         if self.steps >= self.next_check || self.compiled.work >= self.next_check_at_work {
             self.check(account)?;
@@ -381,7 +384,8 @@ impl<'p, const W: usize> Breadth<'p, W> {
         account.set(self.bytes())
     }
 
-    /// Throws away the steps that nothing needs any more. Only between two levels: within one, configurations are elsewhere as well.
+    /// Garbage-collects the path tree. Call only between levels, when the frontier and the checkpoint are the only
+    /// roots.
     fn collect_paths(&mut self) {
         if self.paths.is_full() {
             let checkpoint = self.checkpoint.iter_mut().flat_map(|(_, frontier)| frontier);
@@ -390,8 +394,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
         }
     }
 
-    /// The survivors become the frontier: those with the most bits, as many as the width allows, without what is dominated.
-    /// Says whether any were thrown away.
+    /// Makes the best undominated survivors the new frontier. Returns whether the width forced it to discard any.
     fn keep(&mut self, slot: u32, account: &mut Account<'_>) -> Result<bool, Exhausted> {
         let mut survivors = std::mem::take(&mut self.survivors.members);
         for survivor in &mut survivors {
@@ -406,7 +409,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
         let mut is_cut = false;
         for (number, &survivor) in survivors.iter().enumerate() {
             if number % SURVIVORS_PER_CHECK == SURVIVORS_PER_CHECK - 1 {
-                // They are held here, and not where they are counted.
+                // `self.bytes()` does not include the survivors while they are moved out.
                 account.meter().check_time()?;
                 account.set(self.bytes() + size_of_val(&*survivors))?;
             }
@@ -426,7 +429,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
     fn complete(&mut self, entry: u32) {
         self.in_flight.retain(|&other| other != entry);
         self.pure.retain(|&other| other != entry);
-        clear(&mut self.forgetting, self.problem.entries[entry as usize].slot);
+        clear(&mut self.blind_writes, self.problem.entries[entry as usize].slot);
         self.level += 1;
         self.furthest = self.furthest.max(self.level);
     }
@@ -438,13 +441,13 @@ impl<'p, const W: usize> Breadth<'p, W> {
             self.pure.push(entry);
         } else {
             self.in_flight.push(entry);
-            if self.facts.overwriting[call as usize] {
-                set(&mut self.forgetting, slot);
+            if self.facts.blind_writes[call as usize] {
+                set(&mut self.blind_writes, slot);
             }
         }
     }
 
-    /// Takes in the operations that are in flight from this level on.
+    /// Adds the operations that come in flight at this level.
     fn arrive(&mut self, account: &mut Account<'_>) -> Result<(), Exhausted> {
         let level = self.level as usize;
         self.options.clear();
@@ -456,18 +459,18 @@ impl<'p, const W: usize> Breadth<'p, W> {
         }
         sort_by_level(&mut self.in_flight, &self.problem.entries);
         if level == 0 {
-            arrived = without(&arrived, &self.known);
+            arrived = difference(&arrived, &self.known);
         }
         let effectful = self.in_flight.iter().fold([0; W], |mut bits, &entry| {
             set(&mut bits, self.problem.entries[entry as usize].slot);
             bits
         });
-        let effectful = both(&arrived, &effectful);
+        let effectful = intersection(&arrived, &effectful);
         let has_pure = arrived != effectful;
         for position in 0..self.frontier.len() {
             self.check_if_due(account)?;
             let state = self.frontier[position].state;
-            let pure = if has_pure { both(&self.options(state).pure, &arrived) } else { [0; W] };
+            let pure = if has_pure { intersection(&self.options(state).pure, &arrived) } else { [0; W] };
             let configuration = &mut self.frontier[position];
             configuration.available = union(&configuration.available, &effectful);
             configuration.done = union(&configuration.done, &pure);

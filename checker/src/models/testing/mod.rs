@@ -193,7 +193,7 @@ fn assert_statements<O: Object>(number: u64) {
         // This fails if a pure call changes the state.
         model.step(state, call);
         let mut state = state.clone();
-        for _ in 0..if model.is_past(&state, call) { 10 } else { 0 } {
+        for _ in 0..if model.is_unreachable(&state, call) { 10 } else { 0 } {
             assert!(model.step(&state, call).is_none(), "{} in {state:?}", model.describe_call(call));
             if let Some(after) = model.step(&state, &calls[rng.random_range(0..calls.len())]) {
                 state = after;

@@ -1,45 +1,45 @@
-//! [`Calls`]: operations on registers, as the models of registers and maps read them, and who read what from whom.
+//! Interprets register and map operations, and resolves the writer of each value read.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::super::accesses::{Accesses, Read};
-use super::super::contradiction::Words;
+use super::super::contradiction::Describe;
 use super::super::history::{INITIAL, NONE, end_of, initial_value, sessions_of};
 use crate::linearizable::{Initial, failed_write};
 use crate::model::{Model, ModelError};
 use crate::models::{Map, MapStep, Register, RegisterCall, wrong_argument};
 use crate::verdict::InvolvedTransaction;
 
-/// The models of maps. All others are those of single registers, perhaps under independent keys.
+/// The map models. All others are single registers, possibly under independent keys.
 const MAPS: [&str; 2] = ["kv", "multi-register"];
 
-/// What an operation did to a key.
+/// An operation's access to a key.
 struct Call {
     key: u32,
-    /// Whether its client knows that it took effect.
+    /// Whether it certainly took effect.
     is_known: bool,
     read: Option<Value>,
     written: Option<Value>,
-    /// The operation that wrote what it read, [`INITIAL`], or [`NONE`].
+    /// The writer of the value read, [`INITIAL`], or [`NONE`].
     source: u32,
 }
 
 /// The operations of a history.
 pub(super) struct Calls<'h> {
     operations: Vec<Operation<'h>>,
-    /// By operation; `None` if it shows nothing and had no effect.
+    /// Indexed by operation; `None` if the model ignores it.
     calls: Vec<Option<Call>>,
     keys: Vec<Value>,
-    /// Operations that read what no operation had written.
+    /// Operations that read a value that was never written.
     pub unwritten: Vec<u32>,
 }
 
 impl<'h> Calls<'h> {
-    /// Reads `operations` as `model` does.
+    /// Interprets `operations` with `model`.
     ///
     /// # Errors
-    /// If the model does not know an operation, or a value was written twice under one key.
+    /// Fails if the model cannot interpret an operation, or a value is written twice to one key.
     pub fn read(
         model: &str,
         initial: &Initial,
@@ -55,7 +55,8 @@ impl<'h> Calls<'h> {
             true => initial_value(initial, key),
             false => initial.of(Some(key)),
         };
-        // By key and value, when a write began that failed. If the user says that something unknown was there, it may be that value.
+        // The invocation time of the first failed write of each key and value. An unknown initial value may coincide
+        // with it.
         let mut failed: FxHashMap<(&Value, &Value), u64> = FxHashMap::default();
         for (position, step) in (0..).zip(steps) {
             let operation = &calls.operations[position as usize];
@@ -107,8 +108,8 @@ impl<'h> Calls<'h> {
         Ok(calls)
     }
 
-    /// Finds out which operation wrote what each one read. `said` is what each key held before the first operation. If nobody says it, that is the
-    /// first value that was read and not written, unless a write of it had `failed`: by key and value, when it began.
+    /// Resolves the writer of each read. `said` holds the initial values, if they are given. Otherwise a key's initial
+    /// value is the first unwritten value read, unless it comes from a `failed` write.
     fn find_sources(
         &mut self,
         writers: &FxHashMap<(u32, Value), u32>,
@@ -133,7 +134,7 @@ impl<'h> Calls<'h> {
             }
             let is_failed = matches!(operation.completion(), Completion::Fail { .. });
             if is_failed && held[*key as usize].as_ref() != Some(&*value) {
-                // The result of a failure need not be what was there.
+                // The value of a failed operation need not be an observation.
                 *source = NONE;
                 continue;
             }
@@ -141,7 +142,7 @@ impl<'h> Calls<'h> {
             let is_of_failed_write = failed_at.is_some_and(|at| Some(*at) < operation.completed_at());
             let held = held[*key as usize].get_or_insert_with(|| value.clone());
             if !is_said && value.is_nil() && !held.is_nil() {
-                // As for the models: where something was there, and no operation removes it, nil is no answer.
+                // As in the models: if the key had a value and nothing deletes it, nil means "no answer".
                 *source = NONE;
             } else if *held != *value || is_of_failed_write {
                 self.unwritten.push(position);
@@ -149,22 +150,22 @@ impl<'h> Calls<'h> {
         }
     }
 
-    /// The index of the invocation of an operation.
+    /// Returns the index of an operation's invocation.
     pub fn index(&self, operation: u32) -> u64 {
         self.operations[operation as usize].invoke_index()
     }
 
-    /// By operation, the moment at which it ended, or the last one.
+    /// Returns each operation's completion time; see [`end_of`].
     pub fn ends(&self) -> Vec<u64> {
         self.operations.iter().map(end_of).collect()
     }
 
-    /// The operation that wrote what `operation` read, or [`INITIAL`], or [`NONE`].
+    /// Returns the writer of the value that `operation` read, [`INITIAL`], or [`NONE`].
     fn source(&self, operation: u32) -> u32 {
         self.calls[operation as usize].as_ref().map_or(NONE, |call| call.source)
     }
 
-    /// By operation, whether it took effect: its client knows it, or its value was read.
+    /// Returns for each operation whether it took effect: it was acknowledged, or its value was read.
     fn took_effect(&self) -> Vec<bool> {
         let is_known = |call: &Option<Call>| call.as_ref().is_some_and(|call| call.is_known);
         let mut took_effect: Vec<bool> = self.calls.iter().map(is_known).collect();
@@ -179,7 +180,7 @@ impl<'h> Calls<'h> {
         took_effect
     }
 
-    /// The same as numbers.
+    /// Returns the reads-from relation.
     pub fn accesses(&self) -> Accesses {
         let (sessions, count) = sessions_of(&self.operations);
         let mut accesses = Accesses::new(count, self.keys.len());
@@ -197,7 +198,7 @@ impl<'h> Calls<'h> {
     }
 }
 
-/// What a cas found that failed, if its result is that and not its argument again.
+/// Returns the value that a failed cas found, if its result reports one rather than echoing the argument.
 fn found_instead(operation: &Operation<'_>) -> Option<Value> {
     match operation.completion() {
         Completion::Fail { value, .. } if !value.is_nil() && value.as_sequence().is_none() => {
@@ -207,10 +208,10 @@ fn found_instead(operation: &Operation<'_>) -> Option<Value> {
     }
 }
 
-/// What an operation did to a key, if anything, and whether its client knows that.
+/// Whether an operation certainly took effect, and its access; `None` if the model ignores it.
 type Step = Option<(bool, MapStep)>;
 
-/// What each operation did. The key of a single register is nil.
+/// Interprets each operation. A single register has the key nil.
 fn meanings(
     model: &str,
     initial: &Initial,
@@ -245,7 +246,7 @@ fn meanings(
     operations.iter().map(step).collect()
 }
 
-impl Words for Calls<'_> {
+impl Describe for Calls<'_> {
     fn operation(&self, operation: u32) -> InvolvedTransaction {
         let position = operation as usize;
         let operation = &self.operations[position];

@@ -1,25 +1,27 @@
-//! [`Guarantee`]: what clients of registers may rely on where linearizability is not promised; as data.
+//! The consistency models weaker than linearizability, and their implications.
 //!
 //! - The session guarantees: Terry et al., "Session guarantees for weakly consistent replicated data", PDIS 1994.
 //! - PRAM: Lipton and Sandberg, "PRAM: a scalable shared memory", 1988. Causal: Ahamad et al., "Causal memory", Distributed Computing 1995.
 //! - Causal convergence: Bouajjani et al., "On verifying causal consistency", POPL 2017.
 //! - Sequential: Lamport, "How to make a multiprocessor computer that correctly executes multiprocess programs", 1979.
-//! - Which of them includes which: Viotti and Vukolić, "Consistency in non-transactional distributed storage systems", ACM Computing Surveys 2016.
+//! - The implications: Viotti and Vukolić, "Consistency in non-transactional distributed storage systems", ACM
+//!   Computing Surveys 2016.
 //!
 //! Every guarantee also requires that each value read was written, and that session order and reads-from have no cycle: visibility is
 //! acyclic in the definitions of Terry et al. and of Viotti and Vukolić. In particular, no process reads its own later write.
 //!
-//! A read shows one value, and no replica says where it comes from. So two guarantees show only together with another one, and include it here: a
-//! session whose reads are monotonic shows whether writes are, and a read of an own earlier value is a violation if own writes keep their order.
+//! A read shows a value but not the replica that served it, so some guarantees are observable only together with
+//! another. Monotonic writes and writes-follow-reads therefore include monotonic reads, and read-your-writes assumes
+//! that a session's own writes keep their order.
 
 use std::fmt;
 
 use super::super::seen::Kept;
 
-/// What every client may rely on.
+/// A consistency model for single reads and writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guarantee {
-    /// A process never returns to a value that it has seen replaced. The order of the writes may be any one.
+    /// A process never returns to a value that it has seen overwritten, under some order of the writes.
     MonotonicReads,
     /// A process reads its own last write or a later one.
     ReadYourWrites,
@@ -27,19 +29,19 @@ pub enum Guarantee {
     MonotonicWrites,
     /// A process that sees a write sees what its writer had read before.
     WritesFollowReads,
-    /// The first three.
+    /// Monotonic reads, read-your-writes and monotonic writes.
     Pram,
-    /// All four.
+    /// PRAM and writes-follow-reads.
     #[default]
     Causal,
-    /// The same, and all processes see the writes in one order.
+    /// Causal consistency, and all processes agree on the order of writes.
     CausalConvergence,
-    /// One order of all operations, with those of each process in their order, explains what was read.
+    /// One total order that respects process order explains all reads.
     Sequential,
 }
 
 impl Guarantee {
-    /// All; each stands behind those that it includes.
+    /// All guarantees, weaker ones first.
     pub const ALL: [Guarantee; 8] = [
         Guarantee::MonotonicReads,
         Guarantee::ReadYourWrites,
@@ -51,7 +53,7 @@ impl Guarantee {
         Guarantee::Sequential,
     ];
 
-    /// The name on the command line.
+    /// Returns the name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -66,30 +68,30 @@ impl Guarantee {
         }
     }
 
-    /// One line for `--help`.
+    /// Returns a one-line description for `--help`.
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {
             Guarantee::MonotonicReads => "a process never returns to a value that it has seen replaced",
             Guarantee::ReadYourWrites => "a process reads its own last write or a later one",
             Guarantee::MonotonicWrites => {
-                "monotonic-reads; a write shows with the earlier writes of its process"
+                "monotonic-reads; seeing a write implies seeing its process's earlier writes"
             }
-            Guarantee::WritesFollowReads => "monotonic-reads; a write shows with what its process had read",
+            Guarantee::WritesFollowReads => "monotonic-reads; seeing a write implies seeing what its process had read",
             Guarantee::Pram => "monotonic-reads, read-your-writes and monotonic-writes",
             Guarantee::Causal => "pram and writes-follow-reads",
             Guarantee::CausalConvergence => "causal, and all processes see the writes in one order",
-            Guarantee::Sequential => "one order of all operations, with those of each process in their order",
+            Guarantee::Sequential => "one total order that respects process order explains all reads",
         }
     }
 
-    /// The one with this name.
+    /// Looks up a guarantee by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Guarantee> {
         Guarantee::ALL.into_iter().find(|guarantee| guarantee.name() == name)
     }
 
-    /// Those that it includes directly.
+    /// Returns the guarantees that this one implies directly.
     fn includes(self) -> &'static [Guarantee] {
         match self {
             Guarantee::MonotonicReads | Guarantee::ReadYourWrites => &[],
@@ -101,13 +103,13 @@ impl Guarantee {
         }
     }
 
-    /// Whether every history that satisfies this one satisfies `other`.
+    /// Returns whether every history that satisfies this guarantee satisfies `other`.
     #[must_use]
     pub fn implies(self, other: Guarantee) -> bool {
         self == other || self.includes().iter().any(|weaker| weaker.implies(other))
     }
 
-    /// What others see in the order of its process.
+    /// Returns the parts of session order that visibility respects.
     pub(super) fn kept(self) -> Kept {
         let implies = |other| self.implies(other);
         Kept {

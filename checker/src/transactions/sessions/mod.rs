@@ -1,13 +1,15 @@
-//! [`Sessions`]: which guarantees hold for the clients of registers that need not be linearizable?
+//! Checks session guarantees and related models for registers that need not be linearizable.
 //!
-//! Each value is written once under a key, so every read names the operation that wrote what it returned. Then all guarantees but one are decided in
-//! polynomial time (`seen`): there is an order of the writes that explains every read, or a contradiction shows that there is none. For the
-//! strongest one, sequential consistency, an order is searched for, with a budget (`sequence`).
+//! Each value is written once per key, so every read identifies its writer. All guarantees except sequential
+//! consistency are then decided in polynomial time (`seen`): either some order of the writes explains every read, or a
+//! cycle refutes it. For sequential consistency, an order is searched for within the budget (`sequence`).
 //!
-//! Replicas may sort writes into their past, as those do where the last writer wins, and each process may see the writes in an order of its own. So a
-//! correct causal memory satisfies [`Guarantee::Causal`] as much as a store with causal convergence does. Both may satisfy more than that.
+//! A replica may order a new write before one that it has already seen, as under last-writer-wins, and each process may
+//! see the writes in its own order. So [`Guarantee::Causal`] holds both for causal memory and for causally convergent
+//! stores.
 //!
-//! Keys are parts of one store, also independent ones: what a process sees of one key may depend on what it saw of others.
+//! All keys belong to one store, even independent ones: a process's view of one key may depend on what it saw of
+//! others.
 
 mod calls;
 mod guarantee;
@@ -28,25 +30,25 @@ use crate::verdict::{CheckVerdict, Evidence, Validity};
 use calls::Calls;
 pub use guarantee::Guarantee;
 
-/// The most reads of values that no operation wrote which stand in the evidence.
+/// Maximum number of reads of unwritten values in the evidence.
 const UNWRITTEN_SHOWN: usize = 10;
 
-/// The checker `session-guarantees`.
+/// The `session-guarantees` checker.
 #[derive(Clone, Debug)]
 pub struct Sessions {
-    /// The model that reads the operations: one of [`Sessions::MODELS`].
+    /// The model that interprets the operations: one of [`Sessions::MODELS`].
     pub model: String,
-    /// What the keys held before the first operation.
+    /// The initial state.
     pub initial: Initial,
-    /// What must hold.
+    /// The required guarantee.
     pub guarantee: Guarantee,
 }
 
-/// What is known of each guarantee.
+/// The status of each guarantee.
 #[derive(Default)]
 struct Findings {
     holding: Vec<Guarantee>,
-    /// With what shows it.
+    /// Each with its evidence.
     violated: Vec<(Guarantee, Evidence)>,
     undecided: Vec<(Guarantee, Exhausted)>,
 }
@@ -59,10 +61,10 @@ impl Sessions {
     pub const MODELS: [&'static str; 5] =
         ["cas-register", "kv", "multi-register", "register", "session-register"];
 
-    /// Decides on all guarantees; on sequential consistency only if it was asked for.
+    /// Decides all guarantees; sequential consistency only if it is the required one.
     fn decide(&self, calls: &Calls<'_>, accesses: &Accesses, meter: &Meter<'_>) -> Findings {
         let mut findings = Findings::default();
-        // If this one holds, so do all that need no search.
+        // Try this one first: it implies all others that need no search.
         let all = [Guarantee::CausalConvergence].into_iter().chain(Guarantee::ALL);
         for guarantee in
             all.filter(|guarantee| *guarantee != Guarantee::Sequential || *guarantee == self.guarantee)
@@ -71,7 +73,7 @@ impl Sessions {
                 continue;
             }
             let decided = match guarantee {
-                Guarantee::Sequential => has_sequence(calls, accesses, meter),
+                Guarantee::Sequential => sequential_violation(calls, accesses, meter),
                 _ => contradiction_of(guarantee, accesses, meter).map(|found| {
                     let evidence = |found: Contradiction| {
                         found.evidence(accesses, guarantee.kept(), guarantee.name(), calls)
@@ -89,7 +91,7 @@ impl Sessions {
     }
 }
 
-/// What contradicts a guarantee.
+/// Returns a contradiction to `guarantee`, if there is one.
 fn contradiction_of(
     guarantee: Guarantee,
     accesses: &Accesses,
@@ -107,8 +109,8 @@ fn contradiction_of(
     contradiction::find(accesses, kept, &constraints, orders, meter)
 }
 
-/// Searches for one order of all operations. Without one, only the search shows it.
-fn has_sequence(
+/// Searches for a sequentially consistent order. Returns evidence if there is none.
+fn sequential_violation(
     calls: &Calls<'_>,
     accesses: &Accesses,
     meter: &Meter<'_>,
@@ -121,28 +123,28 @@ fn has_sequence(
 }
 
 impl Findings {
-    /// Whether a guarantee is decided already, by one that includes it or that it includes.
+    /// Returns whether a guarantee was tried already, or follows from the result for another.
     fn is_known(&self, guarantee: Guarantee) -> bool {
         self.holding.iter().any(|holding| holding.implies(guarantee))
             || self.violated.iter().any(|(violated, _)| guarantee.implies(*violated))
             || self.undecided.iter().any(|(undecided, _)| *undecided == guarantee)
     }
 
-    /// Those that hold, but for those that another one of them includes.
+    /// Returns the strongest guarantees that hold.
     fn strongest(&self) -> Vec<&'static str> {
         let is_included =
             |one: &Guarantee| self.holding.iter().any(|other| other != one && other.implies(*one));
         self.holding.iter().filter(|one| !is_included(one)).map(|one| one.name()).collect()
     }
 
-    /// The violated ones that include no other violated one, with the evidence.
+    /// Returns the weakest violated guarantees, with their evidence.
     fn weakest(&self) -> Vec<&(Guarantee, Evidence)> {
         let includes_another =
             |one: Guarantee| self.violated.iter().any(|(other, _)| *other != one && one.implies(*other));
         self.violated.iter().filter(|(one, _)| !includes_another(*one)).collect()
     }
 
-    /// The verdict on `asked`.
+    /// Returns the verdict on `asked`.
     fn verdict(&self, asked: Guarantee, are_related: bool) -> CheckVerdict {
         let (weakest, strongest) = (self.weakest(), self.strongest());
         let names: Vec<&str> = weakest.iter().map(|(guarantee, _)| guarantee.name()).collect();
@@ -177,7 +179,7 @@ impl Findings {
         }
     }
 
-    /// What is violated and what holds, and the first case of what was asked for.
+    /// Summarizes the violated and satisfied guarantees, and the first violation of `asked`.
     fn reason(&self, asked: Guarantee, violated: &[&str], holding: &[&str]) -> String {
         let holding = match holding {
             [] => String::new(),

@@ -1,16 +1,16 @@
-//! The oracle: tries every order. It shares nothing with the checker, not even the model, and remembers nothing, so that it
-//! is too simple to be wrong. Good for some eight operations.
+//! The oracle, which tries every order. It shares no code with the checker, not even the model, and has no memoization.
+//! Practical for about eight operations.
 
 use super::{Call, Op};
 
-/// An operation in the eyes of the oracle.
+/// An operation as the oracle sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Timed<C = Call> {
     pub call: C,
     pub invoked: u64,
-    /// `u64::MAX`: never.
+    /// `u64::MAX` if it never completes.
     pub completed: u64,
-    /// Whether an order may leave it out.
+    /// Whether an order may omit it.
     pub optional: bool,
 }
 
@@ -25,7 +25,7 @@ impl Timed {
     }
 }
 
-/// The state after `call`, if it is allowed.
+/// Returns the state after `call`, if it is legal.
 pub fn step(state: i64, call: Call) -> Option<i64> {
     match call {
         Call::Read(value) => (value == state).then_some(state),
@@ -35,7 +35,7 @@ pub fn step(state: i64, call: Call) -> Option<i64> {
     }
 }
 
-/// Whether a call can change a state.
+/// Returns whether a call can change the state.
 pub fn is_write(call: Call) -> bool {
     match call {
         Call::Write(_) => true,
@@ -44,23 +44,23 @@ pub fn is_write(call: Call) -> bool {
     }
 }
 
-/// Whether some order of all operations (optional ones may be left out) is legal and respects real time: an operation that
-/// completed strictly before another was invoked comes before it.
+/// Returns whether some order of all non-optional operations is legal and respects real time.
 pub fn is_linearizable(ops: &[Timed], initial: i64) -> bool {
     is_linearizable_by(step, ops, initial)
 }
 
-/// The same for any object.
+/// The same for any data type.
 pub fn is_linearizable_by<C: Copy, S: Clone>(step: Step<C, S>, ops: &[Timed<C>], initial: S) -> bool {
     extend(step, ops, 0, initial, &mut |placed, _| {
         ops.iter().enumerate().all(|(position, op)| op.optional || placed >> position & 1 == 1)
     })
 }
 
-/// The state after a call, if it is allowed.
+/// Returns the state after a call, if it is legal.
 pub type Step<C, S = i64> = fn(S, C) -> Option<S>;
 
-/// The most operations for which `counts` holds in any legal order that has all of `required` (positions).
+/// Returns the maximum number of operations that satisfy `counts` in any legal order that contains the `required`
+/// positions.
 pub fn longest(
     ops: &[Timed],
     initial: i64,
@@ -78,13 +78,13 @@ pub fn longest(
     most
 }
 
-/// Whether some legal order has exactly these operations and ends in a state.
+/// Returns whether some legal order of exactly these operations ends in the given state.
 pub fn leads_to(ops: &[Timed], initial: i64, positions: &[usize], state: i64) -> bool {
     let wanted = positions.iter().fold(0, |placed, position| placed | 1 << position);
     extend(step, ops, 0, initial, &mut |placed, &reached| placed == wanted && reached == state)
 }
 
-/// Visits every legal order, operation by operation, until `is_enough` of those placed.
+/// Enumerates the legal orders until `is_enough` accepts the placed operations.
 fn extend<C: Copy, S: Clone>(
     step: Step<C, S>,
     ops: &[Timed<C>],

@@ -1,5 +1,5 @@
-//! What the tests share: a small register history as data, its two readings (a [`labrys_history::History`] for the checker, and
-//! a brute-force oracle that knows nothing of the checker), a generator, and a mini language.
+//! Shared test support: small register histories as data, their conversion to a [`labrys_history::History`], an
+//! independent brute-force oracle, a generator and a mini language.
 
 pub mod brute_force;
 pub mod generate;
@@ -13,13 +13,13 @@ use labrys_checker::verdict::{Evidence, NonLinearizable, PartitionVerdict, Verdi
 use labrys_history::{Event, EventKind, History, OrderBy, Process, Value};
 pub use labrys_synthetic::histories;
 
-/// What was called, with its result.
+/// A call with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
     Read(i64),
     Write(i64),
     Cas(i64, i64),
-    /// A compare-and-set of the first with the second that failed as unequal.
+    /// A compare-and-set from the first value to the second that failed its comparison.
     CasUnequal(i64, i64),
 }
 
@@ -29,13 +29,13 @@ pub struct Op {
     pub key: i64,
     pub call: Call,
     pub invoked: u64,
-    /// None: crashed.
+    /// `None` if it crashed.
     pub completed: Option<u64>,
 }
 
-/// The events of a history of `ops`, each of a process of its own, and for each operation the indices of its events.
+/// Returns the history of `ops`, each in its own process, and the event indices of each operation.
 pub fn history_of(ops: &[Op]) -> (History, Vec<(u64, Option<u64>)>) {
-    // At equal times in whatever order, but an operation's invocation before its completion: (time, position, is completion).
+    // (time, position, is completion). Ties are arbitrary, except that an invocation precedes its own completion.
     let mut ends: Vec<(u64, usize, bool)> = Vec::new();
     for (position, op) in ops.iter().enumerate() {
         ends.push((op.invoked, position, false));
@@ -73,7 +73,7 @@ fn event_of(index: u64, time: u64, process: u64, is_completion: bool, op: &Op) -
     event.with_error((kind == EventKind::Fail).then(|| Value::from("precondition-failed")))
 }
 
-/// The operation as the checker's front door without histories takes it: named by its position.
+/// Converts an operation to an interval whose ID is its position.
 pub fn interval_of(position: u64, op: &Op) -> Interval<RegisterCall> {
     Interval {
         call: match op.call {
@@ -90,7 +90,7 @@ pub fn interval_of(position: u64, op: &Op) -> Interval<RegisterCall> {
     }
 }
 
-/// The proofs that parts of a history cannot be linearized, each with the part.
+/// Returns each invalid partition with its evidence.
 pub fn proofs(verdict: &Verdict) -> Vec<(&PartitionVerdict, &NonLinearizable)> {
     let partitions = verdict.checks[0].partitions.iter();
     let proofs = partitions.flat_map(|partition| {
@@ -102,7 +102,7 @@ pub fn proofs(verdict: &Verdict) -> Vec<(&PartitionVerdict, &NonLinearizable)> {
     proofs.collect()
 }
 
-/// What goes if `first` does; none if something of it may not go.
+/// Returns the operations that must be dropped with `first`, or `None` if one of them is not removable.
 pub fn unit(removal: &Removal, first: usize) -> Option<Vec<usize>> {
     let mut unit = vec![first];
     let mut next = 0;

@@ -1,20 +1,20 @@
-//! [`Watched`]: a model that tells somebody what it is asked.
+//! A model wrapper that reports each call to an observer.
 
 use labrys_checker::{Meaning, Model, ModelError, Role};
 use labrys_history::Operation;
 
-/// What a model is asked.
+/// A call to the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// A step, or words for a state, of so many bytes.
+    /// A step or a description, for a state of this many bytes.
     State(usize),
-    /// Words for a call.
+    /// A description of a call.
     Call,
-    /// What a call does to an object of a class. The answer is that nobody knows.
+    /// The role of a call. The wrapper always returns `None`.
     Role,
 }
 
-/// A model with somebody who may count what it is asked, or panic.
+/// A model with an observer, which may count calls or panic.
 pub struct Watched<M, W> {
     pub model: M,
     pub watch: W,

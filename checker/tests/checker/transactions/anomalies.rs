@@ -1,4 +1,4 @@
-//! One history for each anomaly, and what is said about it.
+//! One history for each anomaly, with its explanation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,7 +68,7 @@ fn lists_show_each_anomaly() {
         ("ax0, rx0 ax1, rx0 ax2", &["G2-item", "lost-update"], &["cursor-stability", "update-atomic"]),
         ("ax1, rx11", &["duplicate-elements"], &["read-uncommitted"]),
         ("ax1, rx17", &["garbage-read"], &["read-uncommitted"]),
-        // A transaction appends in its order, whoever reads the list.
+        // A transaction's appends keep their order for every reader.
         ("ax1 ax2, ax3, rx213", &["cyclic-versions"], &["read-uncommitted"]),
         ("ax1 ax2 ax3, rx213", &["cyclic-versions"], &["read-uncommitted"]),
         ("ax1 ax2, rx2", &["G-single-item", "cyclic-versions"], &["read-uncommitted"]),
@@ -76,10 +76,10 @@ fn lists_show_each_anomaly() {
         ("ax1 ax2, rx12, rx2", &["cyclic-versions", "incompatible-order"], &["read-uncommitted"]),
         ("ax1, ax2, rx12, rx7", &["garbage-read", "incompatible-order"], &["read-uncommitted"]),
         ("ax1, ax2, ax3, rx12, rx13", &["incompatible-order"], &["read-committed"]),
-        // Of an unknown outcome, what others read counts.
+        // An indeterminate transaction counts if another one read from it.
         ("ax1 ay1 info, rx1 ry", &["G-single-item"], &["consistent-view", "repeatable-read"]),
         ("ax1 info, ax2, rx21, rx12", &["incompatible-order"], &["read-committed"]),
-        // At read-uncommitted, it may have been read and then have failed. What comes before and behind it keeps its order.
+        // Under read uncommitted, it may have been read and then failed. The appends around it keep their order.
         ("ax1 ay1 info, rx1, ax2 ay2, ry2", &["G1c"], &["read-committed"]),
         ("ax1 ay1 info, ax2 ay2, rx12 ry21", &["G1c"], &["read-committed"]),
         ("ax1 ax2 info, rx2", &["G-single-item", "G1a"], &["read-committed"]),
@@ -106,7 +106,7 @@ fn registers_show_each_anomaly() {
 }
 
 #[test]
-fn without_a_read_of_what_another_transaction_wrote_nothing_was_checked() {
+fn a_history_without_dependencies_is_unknown() {
     let is_unknown = |verdict: CheckVerdict| {
         assert_eq!(verdict.validity, Validity::Unknown, "{verdict:#?}");
         assert!(verdict.reason.contains("nothing was checked"), "{verdict:#?}");
@@ -119,11 +119,11 @@ fn without_a_read_of_what_another_transaction_wrote_nothing_was_checked() {
 }
 
 #[test]
-fn transactions_that_only_read_mean_what_they_read() {
+fn the_data_model_of_read_only_transactions_follows_from_their_values() {
     let meant_by = |data, text: &str| DataModel::meant_by(&mini::history(data, text), &DataModel::ALL, 9);
     assert_eq!(meant_by(DataModel::ListAppend, "rx12, rx1"), Some(DataModel::ListAppend));
     assert_eq!(meant_by(DataModel::RwRegister, "rx1 ry, rx1"), Some(DataModel::RwRegister));
-    // Some independent keys may only be read.
+    // Some independent keys may have only reads.
     let mut events = mini::history(DataModel::RwRegister, "wx1, rx").into_events();
     events.iter_mut().for_each(|event| event.key = Some(Value::from(event.process.to_string())));
     let history = History::new(events).expect("a valid history");
@@ -139,7 +139,7 @@ fn cyclic_versions_are_values_without_an_order() {
     assert!(linearizable(text).reason.contains(condition));
     let verdict = registers("wx1; rx1; rx", Assumption::SequentialKeys);
     assert!(!anomalies(&verdict).contains("cyclic-versions"), "no process saw both: {verdict:#?}");
-    // Of several reads in a transaction, the last one counts for what comes next.
+    // A transaction's last read of a key is the one that orders later transactions.
     for text in ["0: wx1; 0: rx", "0: wx1; 1: rx rx1; 1: rx", "0: wx1; 1: rx1 rx"] {
         let verdict = registers(text, Assumption::SequentialKeys);
         assert!(anomalies(&verdict).contains("cyclic-versions"), "{text}: {verdict:#?}");
@@ -147,7 +147,7 @@ fn cyclic_versions_are_values_without_an_order() {
 }
 
 #[test]
-fn committed_writes_keep_their_order_whatever_became_of_one_between_them() {
+fn committed_writes_stay_ordered_across_an_indeterminate_one() {
     let text = "0: wx1 wy1; 1: wx2 info; 2: wx3 wy3; 3: rx1 ry3; 3: rx2 ry1; 3: rx3";
     let verdict = registers(text, Assumption::SequentialKeys);
     assert!(anomalies(&verdict).contains("G0"), "{verdict:#?}");
@@ -163,8 +163,8 @@ fn a_list_that_contradicts_the_order_of_appends_is_explained() {
 }
 
 #[test]
-fn a_cycle_is_explained_in_plain_words() {
-    // The example of Elle's paper.
+fn a_cycle_is_explained_edge_by_edge() {
+    // The example from the Elle paper.
     let verdict = lists("ax1 ax2, ax8 ry, ay4 rx128, ay3 rx12, ry4");
     let [anomaly] = evidence(&verdict)[..] else { panic!("{verdict:#?}") };
     let reasons: Vec<&str> =
@@ -188,7 +188,7 @@ fn a_cycle_is_explained_in_plain_words() {
 }
 
 #[test]
-fn values_of_unknown_origin_may_have_been_there_before() {
+fn unwritten_values_may_be_initial() {
     let found = |data, initial, text: &str| {
         let isolation = Isolation { initial, ..Isolation::of(data) };
         let verdict = check_operations(&mini::history(data, text), isolation);
@@ -196,7 +196,7 @@ fn values_of_unknown_origin_may_have_been_there_before() {
     };
     let in_lists = |text| found(DataModel::ListAppend, Initial::NotSaid, text);
     assert_eq!(in_lists("rx78, ax1, rx781"), [""; 0]);
-    // All lists begin with all of them.
+    // Every list must start with all initial elements.
     for text in ["rx78; rx7", "rx78; rx", "ax1, rx781, rx7"] {
         assert_eq!(in_lists(text), ["garbage-read"], "{text}");
     }
@@ -205,7 +205,7 @@ fn values_of_unknown_origin_may_have_been_there_before() {
         found(DataModel::ListAppend, Initial::Value(Value::Nil), "rx78, ax1, rx781"),
         ["garbage-read"]
     );
-    // A register held only one.
+    // A register has only one initial value.
     let in_registers = |text| found(DataModel::RwRegister, Initial::NotSaid, text);
     assert_eq!(in_registers("rx7, rx7, wx1, rx1"), [""; 0]);
     assert_eq!(in_registers("rx7, rx8, wx1, rx1"), ["garbage-read"]);
@@ -237,6 +237,6 @@ fn a_value_that_is_written_twice_is_refused() {
         error,
         "event 1: txn of the model rw-register wants each value written only once under a key, but has 1, which event 0 writes too"
     );
-    // A second attempt after a failure is no second write.
+    // A retry after a failure is not a duplicate write.
     assert_eq!(registers("wx1 fail; wx1; rx1", Assumption::Nothing).validity, Validity::Valid);
 }

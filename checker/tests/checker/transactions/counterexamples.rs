@@ -1,4 +1,4 @@
-//! A counterexample of transactions has few of them, and is invalid by itself for the reason that the whole is.
+//! Counterexamples are small, and have the same anomaly as the full history.
 
 use labrys_checker::transactions::{Counterexample, DataModel};
 use labrys_checker::verdict::{CheckVerdict, Evidence};
@@ -7,7 +7,7 @@ use labrys_history::{Completion, History};
 
 use super::{check_operations, mini};
 
-/// What is wrong first.
+/// Returns the first violation.
 fn reason(verdict: &CheckVerdict) -> &str {
     match &verdict.evidence[0] {
         Evidence::Anomaly(anomaly) => &anomaly.name,
@@ -25,16 +25,16 @@ fn counterexample(data: DataModel, history: &History) -> Option<Counterexample> 
 }
 
 #[test]
-fn it_has_the_transactions_of_the_anomaly_and_those_that_show_the_order_of_values() {
+fn a_counterexample_keeps_the_anomaly_and_the_reads_that_show_the_version_order() {
     use DataModel::{ListAppend, RwRegister};
     let cases: [(DataModel, &str, &[u64]); 6] = [
         (ListAppend, "az1, az2, ax1 ry rz12, ay1 rx rz1, rz12", &[2, 3]),
-        // Only the last one shows that 4 comes before 3.
+        // Only the last transaction shows that 4 precedes 3.
         (ListAppend, "ax1 ax2, ax8 ry, ay4 rx128, ay3 rx12, ry4", &[1, 2, 3, 4]),
         (ListAppend, "ax1; ax2; rx1; rx12", &[2, 4]),
         (ListAppend, "ax1, ax2, ax3, rx12, rx13", &[1, 2, 3, 4]),
         (RwRegister, "wx9, wz1, rz1 rx9 wx1, rx9 wx2", &[0, 2, 3]),
-        // No anomaly, but a part of each of two transactions is seen.
+        // A fractured read, which is not one of Elle's anomalies.
         (RwRegister, "wz1, wx1 wy1, wx2 wy2, rx1 ry2 rz1", &[1, 2, 3]),
     ];
     for (data, text, kept) in cases {
@@ -46,7 +46,7 @@ fn it_has_the_transactions_of_the_anomaly_and_those_that_show_the_order_of_value
 }
 
 #[test]
-fn reads_do_not_show_what_was_left_out() {
+fn reads_of_dropped_transactions_are_removed() {
     let steps = |data, text: &str| {
         let found = counterexample(data, &mini::history(data, text)).expect(text);
         let operation = found.history.operations()[1];
@@ -64,7 +64,7 @@ fn reads_do_not_show_what_was_left_out() {
 }
 
 #[test]
-fn a_valid_history_has_none() {
+fn a_valid_history_has_no_counterexample() {
     let history = mini::history(DataModel::ListAppend, "ax1, rx1");
     assert!(counterexample(DataModel::ListAppend, &history).is_none());
 }

@@ -1,5 +1,5 @@
-//! Levels that are decided, against all orders in which the transactions of small histories may commit: the axioms of Biswas and Enea 2019, executed.
-//! A list must have all appends that its reader sees.
+//! Compares the deciders with a brute-force evaluation of the axioms of Biswas and Enea 2019 over all commit orders. A
+//! list must contain all appends that are visible to its reader.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +23,7 @@ fn check_level(data: DataModel, history: &History, level: Level) -> CheckVerdict
     check_operations(history, Isolation { level, ..Isolation::of(data) })
 }
 
-/// Whether each level holds for the history that `text` says.
+/// Asserts the verdict of each level on the history `text`.
 fn assert_levels(data: DataModel, text: &str, holding: &[&str], violated: &[&str], unknown: &[&str]) {
     let history = mini::history(data, text);
     let expected = [(holding, Validity::Valid), (violated, Validity::Invalid), (unknown, Validity::Unknown)];
@@ -37,11 +37,11 @@ fn assert_levels(data: DataModel, text: &str, holding: &[&str], violated: &[&str
 
 #[test]
 fn a_transaction_that_sees_one_effect_of_another_one_sees_all() {
-    // With a monotonic view, it sees them from then on: the second transaction may have committed between the two reads.
+    // Monotonic atomic view constrains only later reads: the second writer may have committed between the two.
     let fractured = "wx1 wy1, wx2 wy2, rx1 ry2";
     assert_levels(REGISTERS, fractured, &["monotonic-atomic-view"], &["read-atomic", "causal-cerone"], &[]);
     assert_levels(REGISTERS, "wx1 wy1, wx2 wy2, rx1 ry2, rx2 ry1", &[], &["monotonic-atomic-view"], &[]);
-    // Also behind a write of its own.
+    // Also after a write of its own.
     assert_levels(REGISTERS, "wx1 wy1, wx2 rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
     assert_levels(
         LISTS,
@@ -51,7 +51,7 @@ fn a_transaction_that_sees_one_effect_of_another_one_sees_all() {
         &[],
     );
     assert_levels(LISTS, "ax1 ay1, ry rx1", &["monotonic-atomic-view"], &["read-atomic"], &[]);
-    // Also if it reads the same as before.
+    // Also for a repeated read.
     assert_levels(REGISTERS, "wx1 wy1, ry rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
     assert_levels(LISTS, "ax1 ay1, ry rx1 ry", &["read-committed"], &["monotonic-atomic-view"], &[]);
     assert_levels(LISTS, "ax1 ay1, ax2, rx12 ry", &["read-committed"], &["read-atomic"], &[]);
@@ -74,7 +74,7 @@ fn long_fork_lost_update_and_write_skew_separate_the_strong_levels() {
     assert_levels(LISTS, "ax1, ay1, rx1 ry, ry1 rx", &weak, &["prefix", "snapshot-isolation"], &[]);
     assert_levels(REGISTERS, "wx9, rx9 wx1, rx9 wx2", &["prefix"], &["snapshot-isolation"], &[]);
     let skew = "wx9 wy9, rx9 ry9 wx1, rx9 ry9 wy1";
-    // Where only a stronger level is decided, its violation says nothing.
+    // A level without a decider is unknown if only stronger ones are violated.
     assert_levels(REGISTERS, skew, &["snapshot-isolation"], &["serializable"], &["update-serializable"]);
     let weak = ["snapshot-isolation", "read-atomic", "cursor-stability"];
     assert_levels(LISTS, "ax1 ry, ay1 rx", &weak, &["serializable"], &["update-serializable"]);
@@ -92,8 +92,8 @@ fn a_level_without_a_decider_is_violated_if_a_weaker_one_is() {
 }
 
 #[test]
-fn appends_that_no_read_shows_exclude_each_other_too() {
-    // Each missed an append of the other, and both appended to x: one of them must have begun when the other one had ended.
+fn unobserved_appends_conflict_too() {
+    // Each missed an append of the other, and both appended to x, so they cannot have overlapped.
     assert_levels(LISTS, "ry ax1 az1, rz ax2 ay1", &["prefix"], &["snapshot-isolation"], &[]);
     assert_levels(LISTS, "ry az1, rz ay1", &["snapshot-isolation"], &["serializable"], &[]);
 }
@@ -111,8 +111,8 @@ fn a_read_that_real_time_forbids_violates_strict_serializability() {
 }
 
 #[test]
-fn what_a_level_says_of_each_register_shows_anomalies_that_it_alone_forbids() {
-    // The values of x and y have an order only because transactions ended before others began.
+fn the_version_order_implied_by_a_level_reveals_anomalies() {
+    // Only real time orders the versions of x and y.
     let skew = "wx1 wy1; ry1 wx2, rx1 wy2; rx2 ry2";
     assert_levels(REGISTERS, skew, &["strong-snapshot-isolation"], &["strict-serializable"], &[]);
     let verdict = check_level(REGISTERS, &mini::history(REGISTERS, skew), Level::default());
@@ -126,7 +126,7 @@ fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
         let isolation = Isolation { level: level(asked), assumption, ..Isolation::of(REGISTERS) };
         check_operations(&mini::history(REGISTERS, text), isolation)
     };
-    // Each time, process 0 sees one value of x after another one.
+    // In each case, process order determines the version order of x.
     let cases = [
         ("0: wx3; 1: rx3 wx4 wy1; 0: ry wx5", "snapshot-isolation", "no order of all transactions"),
         (
@@ -192,21 +192,21 @@ fn histories_of_awdit_satisfy_the_level_of_their_directory_and_no_stronger_one()
     }
 }
 
-/// A transaction: what it reads from which other ones, and the keys that it writes.
+/// A transaction's reads and the keys that it writes.
 struct Txn {
     session: u64,
-    /// Whether it ends after the next one has begun.
+    /// Whether it overlaps the next transaction.
     is_long: bool,
-    /// Keys with those that wrote what is read: one for a register, or none, and for a list those of all elements.
+    /// Each key read, with its writers: at most one for a register, and one per element for a list.
     reads: Vec<(usize, Vec<usize>)>,
     writes: Vec<usize>,
 }
 
-/// A few transactions that read anything, some a key twice, and then write each key once.
+/// A few transactions that read arbitrary versions, sometimes twice, and then write each of their keys once.
 struct Case {
     data: DataModel,
     txns: Vec<Txn>,
-    /// Pairs of transactions of which the first appended to a key before the second, as far as reads show it.
+    /// The order of appends, as far as reads show it.
     appends: Vec<(usize, usize)>,
 }
 
@@ -216,7 +216,7 @@ fn random(data: DataModel, rng: &mut Rng) -> Case {
         |probability: f64| (0..keys).filter(|_| rng.random_bool(probability)).collect::<Vec<usize>>();
     let written: Vec<Vec<usize>> = (0..number).map(|_| some(0.45)).collect();
     let read: Vec<Vec<usize>> = (0..number).map(|_| some(0.5)).collect();
-    // By key, who writes to it, in the order of a list.
+    // The writers of each key, in list order.
     let mut writers: Vec<Vec<usize>> = Vec::new();
     for key in 0..keys {
         let mut of_key: Vec<usize> = (0..number).filter(|txn| written[*txn].contains(&key)).collect();
@@ -245,7 +245,7 @@ fn random(data: DataModel, rng: &mut Rng) -> Case {
     Case { data, txns, appends }
 }
 
-/// Who wrote what `txn` reads from a key with these writers.
+/// Picks the writers that `txn` observes on a key.
 fn shown(data: DataModel, writers: &[usize], txn: usize, rng: &mut Rng) -> Vec<usize> {
     if data == LISTS {
         let earlier = writers.iter().position(|writer| *writer == txn).unwrap_or(writers.len());
@@ -260,7 +260,7 @@ fn order_of_appends(txns: &[Txn], writers: &[Vec<usize>]) -> Vec<(usize, usize)>
     for (key, writers) in writers.iter().enumerate() {
         let reads = txns.iter().flat_map(|txn| &txn.reads).filter(|(read, _)| *read == key);
         let known = reads.map(|(_, shown)| shown.len()).max().unwrap_or(0);
-        // Those that no read shows come last, in any order.
+        // Unobserved appends come last, in any order.
         let before = |place: usize| Some(writers[place.min(known).checked_sub(1)?]);
         pairs.extend((1..writers.len()).filter_map(|place| Some((before(place)?, writers[place]))));
     }
@@ -291,7 +291,7 @@ fn history_of(Case { data, txns, .. }: &Case) -> History {
     in_order(events)
 }
 
-/// What a level demands that a transaction has seen: the name, and the order that counts.
+/// Each level with its visibility axiom and required order.
 const LEVELS: [(&str, &str, Order); 14] = [
     ("monotonic-atomic-view", "view", Order::Data),
     ("read-atomic", "atomic", Order::Data),
@@ -309,7 +309,7 @@ const LEVELS: [(&str, &str, Order); 14] = [
     ("strict-serializable", "serial", Order::Realtime),
 ];
 
-/// Whether there is an order of commits in which each read returned the last value that its transaction must have seen, or a list of all.
+/// Returns whether some commit order makes every read return the last visible write, or all visible appends.
 fn holds(case: &Case, demand: &str, order: Order) -> bool {
     let txns = &case.txns;
     let is_direct = |one: usize, other: usize| {
@@ -331,7 +331,7 @@ fn extends(
     order: &mut Vec<usize>,
 ) -> bool {
     if order.len() == case.txns.len() {
-        return is_right(case, demand, is_direct, order);
+        return satisfies_axiom(case, demand, is_direct, order);
     }
     (0..case.txns.len()).any(|next| {
         let precedes = |other: usize| is_direct(other, next) || case.appends.contains(&(other, next));
@@ -346,7 +346,7 @@ fn extends(
     })
 }
 
-fn is_right(case: &Case, demand: &str, is_direct: &dyn Fn(usize, usize) -> bool, order: &[usize]) -> bool {
+fn satisfies_axiom(case: &Case, demand: &str, is_direct: &dyn Fn(usize, usize) -> bool, order: &[usize]) -> bool {
     let txns = &case.txns;
     let place = |txn: usize| order.iter().position(|other| *other == txn).expect("all are in the order");
     let all = || 0..txns.len();

@@ -1,15 +1,16 @@
-//! A mini language for transactions, as in Elle's tests: `ax1 ry12` appends 1 to x and reads `[1 2]` from y; `wx1` writes 1 to x; `ry` reads nil.
+//! A mini language for transactions, as in Elle's tests: `ax1 ry12` appends 1 to x and reads `[1 2]` from y; `wx1`
+//! writes 1 to x; `ry` reads nil.
 //!
-//! `,` separates transactions that are concurrent. After `;` come those that begin when all before have ended. Each has a process of its own,
-//! unless it begins with one: `0: ax1`. At its end may stand `fail` or `info`.
+//! `,` separates concurrent transactions, and `;` is a real-time barrier. Each transaction has its own process unless
+//! it names one: `0: ax1`. It may end in `fail` or `info`.
 
 use labrys_checker::transactions::DataModel;
 use labrys_history::{Event, EventKind, History, Process, Value};
 
-/// The history that `text` says.
+/// Parses a history.
 pub fn history(data: DataModel, text: &str) -> History {
     let mut events = Vec::new();
-    // Processes without a number in the text have greater ones.
+    // Unnamed processes get higher numbers than named ones.
     let mut next_process = 100;
     for batch in text.split(';') {
         let transactions: Vec<(u64, Transaction)> = batch

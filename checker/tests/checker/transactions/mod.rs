@@ -1,5 +1,5 @@
-//! The isolation of transactions: each anomaly by name, histories of a simulated store, all orders of small histories, and Elle's own tests; and
-//! guarantees for single reads and writes.
+//! Tests of isolation levels (named anomalies, a simulated store, brute force, Elle's test cases) and of session
+//! guarantees.
 
 mod anomalies;
 mod counterexamples;
@@ -17,24 +17,24 @@ use labrys_checker::verdict::{CheckVerdict, Verdict};
 use labrys_checker::{CheckConfig, Isolation, check};
 use labrys_history::History;
 
-/// The verdict on what `isolation` asks of a history.
+/// Runs `isolation` on a history.
 fn check_operations(history: &History, isolation: Isolation) -> CheckVerdict {
     let verdict = check(history, &CheckConfig::default().with(isolation));
     let Verdict { mut checks, .. } = verdict.unwrap_or_else(|error| panic!("{error}"));
     checks.remove(0)
 }
 
-/// The level with that name.
+/// Looks up a level by name.
 fn level(name: &str) -> Level {
     Level::named(name).unwrap_or_else(|| panic!("no level {name}"))
 }
 
-/// The names of the anomalies that a verdict has.
+/// Returns the names of a verdict's anomalies.
 fn anomalies(verdict: &CheckVerdict) -> BTreeSet<String> {
     verdict.statistics["anomalies"].as_object().expect("numbers by name").keys().cloned().collect()
 }
 
-/// The names that a statistic lists.
+/// Returns the names in a statistic.
 fn names(verdict: &CheckVerdict, statistic: &str) -> BTreeSet<String> {
     let names = verdict.statistics[statistic].as_array().expect("names").iter();
     names.map(|name| name.as_str().expect("a name").to_owned()).collect()

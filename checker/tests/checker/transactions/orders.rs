@@ -1,4 +1,4 @@
-//! The checker against all orders of the transactions of small histories: the definition of serializability, executed.
+//! Compares the checker with a brute-force test of serializability on small histories.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use super::store::{self, Size, Store};
 use super::{check_operations, level, mini};
 use crate::support::histories;
 
-/// Whether some order of the transactions that succeeded, and of some whose outcome is unknown, explains all that was read; `in_real_time` if
-/// one that ended before another one began must come first.
+/// Returns whether some serial order of the committed and some indeterminate transactions explains all reads,
+/// respecting real time if `in_real_time`.
 fn is_serializable(history: &History, data: DataModel, in_real_time: bool) -> bool {
     let operations = history.operations();
     let left: Vec<&Operation<'_>> = operations
@@ -25,7 +25,7 @@ fn is_serializable(history: &History, data: DataModel, in_real_time: bool) -> bo
     extends(&BTreeMap::new(), &left, data, in_real_time)
 }
 
-/// Whether the transactions that are `left` can follow in some order, if the keys hold `state`.
+/// Returns whether the transactions in `left` can follow `state` in some order.
 fn extends(
     state: &BTreeMap<Value, Vec<Value>>,
     left: &[&Operation<'_>],
@@ -49,7 +49,7 @@ fn extends(
     })
 }
 
-/// The state after a transaction, if it reads what is there.
+/// Returns the state after a transaction, if its reads match.
 fn execute(
     state: &BTreeMap<Value, Vec<Value>>,
     operation: &Operation<'_>,
@@ -78,7 +78,7 @@ fn execute(
     Some(state)
 }
 
-/// The same history, but reads show two values of a key in place of each other. One transaction may have written both.
+/// Swaps two values of a key in all reads. One transaction may have written both.
 fn exchange_two_values(history: History, rng: &mut Rng) -> History {
     let operations = history.operations();
     let steps = operations.iter().flat_map(|operation| operation.value().as_sequence().unwrap_or_default());
@@ -117,7 +117,7 @@ fn is_read(step: &[Value]) -> bool {
     step[0].as_text() == Some("r")
 }
 
-/// A history of a few transactions on a store that isolates them more or less, and may confuse two values.
+/// Returns a small history from a store with a random isolation level, sometimes with two values swapped.
 fn small(data: DataModel, rng: &mut Rng) -> History {
     let stores = [Store::Serializable, Store::Snapshot, Store::ReadCommitted, Store::ReadUncommitted];
     let size = Size {
@@ -141,7 +141,7 @@ fn transactions_are_serializable_if_and_only_if_some_order_explains_them() {
                 let isolation = Isolation { level: level(asked), ..Isolation::of(data) };
                 let verdict = check_operations(&history, isolation);
                 let expected = is_serializable(&history, data, in_real_time);
-                // Unknown is a history in which nothing depends on anything.
+                // A history without dependencies is unknown.
                 let found = verdict.validity != Validity::Invalid;
                 let events = history.events();
                 assert_eq!(found, expected, "{data:?} {number}, {asked}: {verdict:#?} {events:#?}");
@@ -153,7 +153,7 @@ fn transactions_are_serializable_if_and_only_if_some_order_explains_them() {
 }
 
 #[test]
-fn a_search_for_an_order_decides_what_anomalies_do_not() {
+fn the_linearizability_search_decides_when_anomalies_do_not() {
     for number in 0..histories(5_000) {
         let history = small(DataModel::RwRegister, &mut Seed(0x5e2).fork_index(number).rng());
         let initial = Initial::Value(Value::Nil);

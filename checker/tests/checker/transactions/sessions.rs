@@ -1,7 +1,7 @@
-//! Guarantees for single reads and writes: one history for each violation, and all orders of the writes of small histories.
+//! Session guarantees: one history for each violation, and a brute-force comparison on small histories.
 //!
-//! A history is a list of operations, one after the other: `0wx1` is process 0 that writes 1 to x, `0rx1` reads 1, `0rx` reads nil, and `0cx12`
-//! replaces 1 by 2. `?` at the end: the outcome is unknown.
+//! A history is a sequence of operations: `0wx1` means that process 0 writes 1 to x, `0rx1` reads 1, `0rx` reads nil,
+//! and `0cx12` is a cas from 1 to 2. A trailing `?` makes the outcome unknown.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -68,7 +68,7 @@ fn history_of(ops: &[Op]) -> History {
     History::new(events).expect("a valid history")
 }
 
-/// The question whether registers that held nil satisfy `guarantee`.
+/// Returns the check of `guarantee` for registers that start as nil.
 fn sessions(guarantee: Guarantee) -> Sessions {
     Sessions { model: "cas-register".to_owned(), initial: Initial::Value(Value::Nil), guarantee }
 }
@@ -83,19 +83,19 @@ fn check_operations(ops: &[Op], guarantee: Guarantee) -> CheckVerdict {
 }
 
 #[test]
-fn the_weakest_guarantees_that_are_violated_are_found_and_the_strongest_that_hold() {
+fn reports_the_weakest_violated_and_strongest_satisfied_guarantees() {
     let set = |names: &str| names.split_whitespace().map(str::to_owned).collect::<BTreeSet<String>>();
     for (text, not, holds) in [
-        // A read of what the process had replaced.
+        // A read of a value that the process had overwritten.
         ("0wx1 0rx", "read-your-writes", "monotonic-writes writes-follow-reads"),
         ("0wx1 0wx2 0rx1", "read-your-writes", "monotonic-writes writes-follow-reads"),
         ("0wx1 0cx12 0rx1", "read-your-writes", "monotonic-writes writes-follow-reads"),
-        // A read that goes back.
+        // A non-monotonic read.
         ("1wx1 0rx1 0rx", "monotonic-reads", "read-your-writes"),
         ("1wx1 1wx2 0rx1 0rx2 0rx1", "monotonic-reads", "read-your-writes"),
-        // A write that shows without an earlier one.
+        // A write is visible without an earlier one of its process.
         ("1wx1 1wy1 0ry1 0rx", "monotonic-writes", "read-your-writes writes-follow-reads"),
-        // A write that shows without what its process had read.
+        // A write is visible without one that its process had read.
         ("1wx1 2rx1 2wy1 0ry1 0rx", "writes-follow-reads", "pram"),
         // A read from the future, directly or through another process.
         ("0rx1 0wx1", "monotonic-reads read-your-writes", ""),
@@ -110,7 +110,7 @@ fn the_weakest_guarantees_that_are_violated_are_found_and_the_strongest_that_hol
         ("0wx1 2rx1 2wx2 2rx1", "causal", "pram writes-follow-reads"),
         // Processes see the writes in different orders.
         ("1wx1 2wx2 3rx1 3rx2 4rx2 4rx1", "causal-convergence", "causal"),
-        // Where the last writer wins, a write can take effect behind one that was seen before it.
+        // Under last-writer-wins, a write can be ordered before one that its process had seen.
         ("1wz1 1wx1 1wy1 2wx2 2rz 2ry1 2rx2", "sequential", "causal-convergence"),
         // Two processes miss the write of the other.
         ("0wx1 0ry 1wy2 1rx", "sequential", "causal-convergence"),
@@ -167,7 +167,7 @@ fn a_violation_is_explained_operation_by_operation() {
 
 #[test]
 fn a_value_that_no_operation_wrote_violates_everything() {
-    // A cas can only have replaced what was there.
+    // A cas observes the value that it replaces.
     for text in ["0wx1 1rx7", "0cx78? 1rx8"] {
         let verdict = check_operations(&parse(text), Guarantee::ReadYourWrites);
         assert_eq!(verdict.validity, Validity::Invalid, "{text}");
@@ -176,7 +176,7 @@ fn a_value_that_no_operation_wrote_violates_everything() {
 }
 
 #[test]
-fn a_cas_that_failed_is_a_read_if_its_result_says_what_it_found() {
+fn a_failed_cas_is_a_read_if_it_reports_the_value_found() {
     let validity = |found: Value| {
         let mut events = history_of(&parse("0wx1 0wx2 1rx2")).into_events();
         let argument = Value::vector([Value::Int(2), Value::Int(3)]);
@@ -255,12 +255,12 @@ fn without_time_the_verdict_is_unknown() {
 /// Sets of operations, as bits.
 type Set = u32;
 
-/// What the definitions say, executed: it tries all orders of the writes.
+/// Evaluates the definitions by trying all orders of the writes.
 struct Oracle<'o> {
     ops: &'o [Op],
-    /// By operation, the one that wrote what it read.
+    /// The writer of each operation's read.
     source: Vec<Option<usize>>,
-    /// By operation, the writes that it must have seen when it read, and those that come before its own write.
+    /// For each operation, the writes visible to its read, and those that precede its write.
     seen: Vec<Set>,
     before: Vec<Set>,
 }
@@ -277,7 +277,7 @@ impl Oracle<'_> {
         oracle
     }
 
-    /// Adds what follows in one step; false if nothing does.
+    /// Applies the rules once. Returns whether anything changed.
     fn grow(&mut self, guarantee: Guarantee) -> bool {
         let implies = |other| guarantee.implies(other);
         let writes_in_order = implies(Guarantee::MonotonicWrites) || guarantee == Guarantee::ReadYourWrites;
@@ -307,7 +307,7 @@ impl Oracle<'_> {
         earlier_sets != (self.seen.clone(), self.before.clone())
     }
 
-    /// Whether an order of the writes explains what these processes read.
+    /// Returns whether some order of the writes explains the reads of the selected processes.
     fn is_explained(&self, order: &mut Vec<usize>, is_reader: &dyn Fn(u64) -> bool) -> bool {
         let placed: Set = order.iter().fold(0, |set, write| set | 1 << write);
         let writes = (0..self.ops.len()).filter(|op| self.ops[*op].written.is_some());
@@ -328,7 +328,7 @@ impl Oracle<'_> {
         })
     }
 
-    /// Whether an operation read the last write that it must have seen.
+    /// Returns whether an operation read the last visible write.
     fn is_right(&self, order: &[usize], op: usize) -> bool {
         let is_seen =
             |write: &&usize| self.seen[op] >> **write & 1 == 1 && self.ops[**write].key == self.ops[op].key;
@@ -359,7 +359,7 @@ impl Oracle<'_> {
     }
 }
 
-/// Whether the operations that are not `placed` can follow the writes of `order`.
+/// Returns whether the operations that are not `placed` can follow the writes in `order`.
 fn is_sequential(ops: &[Op], source: &[Option<usize>], placed: Set, order: &mut Vec<usize>) -> bool {
     let is_placed = |op: usize| placed >> op & 1 == 1;
     if (0..ops.len()).all(is_placed) {
@@ -380,7 +380,7 @@ fn is_sequential(ops: &[Op], source: &[Option<usize>], placed: Set, order: &mut 
     })
 }
 
-/// A few operations that read anything.
+/// Returns a few operations with arbitrary reads.
 fn random(rng: &mut Rng) -> Vec<Op> {
     let number = rng.random_range(2..8);
     let keys = rng.random_range(1..3);
@@ -433,7 +433,7 @@ fn each_guarantee_holds_if_and_only_if_some_order_of_the_writes_explains_the_rea
             violated[place] += u64::from(!expected);
         }
     }
-    // Enough of both kinds were tried.
+    // Both outcomes must be common.
     let is_tried = |count: &u64| (number_of_histories / 50..number_of_histories * 49 / 50).contains(count);
     assert!(violated.iter().all(is_tried), "{violated:?}");
 }

@@ -1,5 +1,5 @@
-//! A small store of several versions that exists only here, with clients whose transactions overlap. It keeps to the isolation level that it is
-//! told, so its histories show no anomaly that the level forbids; and those that only a weaker one allows, they show.
+//! A small multi-version store for tests, with overlapping transactions. Its histories satisfy its isolation level, and
+//! show the anomalies that the level allows.
 
 use std::collections::BTreeSet;
 
@@ -13,21 +13,21 @@ use rand::Rng as _;
 use super::{anomalies, check_operations, level, names};
 use crate::support::histories;
 
-/// How far the store isolates transactions.
+/// The store's isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Store {
-    /// Reads are from the state at the beginning. The commit fails if another transaction has changed what this one read or wrote.
+    /// Reads from a snapshot, and aborts if a key that it read or wrote has changed.
     Serializable,
-    /// The same, but only what this one wrote is compared.
+    /// Reads from a snapshot, and aborts if a key that it wrote has changed.
     Snapshot,
-    /// Reads are from the latest state. A key that another transaction has changed and not committed cannot be written to.
+    /// Reads the latest committed state. Writes take locks.
     ReadCommitted,
-    /// The same, but reads show what is not committed, too.
+    /// Like `ReadCommitted`, but reads also see uncommitted writes.
     ReadUncommitted,
 }
 
 impl Store {
-    /// The strongest level that it keeps to.
+    /// Returns the strongest level that it guarantees.
     fn level(self) -> &'static str {
         match self {
             Store::Serializable => "strict-serializable",
@@ -42,36 +42,36 @@ impl Store {
     }
 }
 
-/// How large a history is.
+/// The size of a history.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     pub transactions: usize,
     pub clients: usize,
     pub keys: usize,
     pub steps: usize,
-    /// Of a thousand transactions, so many have an unknown outcome.
+    /// Rate of indeterminate transactions.
     pub unknown_per_mille: u32,
 }
 
 /// A running transaction.
 #[derive(Default)]
 struct Running {
-    /// How many transactions had committed when it began.
+    /// Number of commits before it began.
     began: usize,
     steps_left: usize,
     read: BTreeSet<usize>,
     /// Key and value.
     written: Vec<(usize, i64)>,
-    /// What the client sends, and what it gets back.
+    /// The micro-operations of the invocation and of the completion.
     invoked: Vec<Value>,
     completed: Vec<Value>,
     /// The position of the invocation among the events.
     invocation: usize,
 }
 
-/// A history of `store` from a seed.
+/// Generates a history.
 pub fn run(store: Store, data: DataModel, size: Size, rng: &mut Rng) -> History {
-    // By key, the committed values, each with the number of the transaction that committed it.
+    // The committed values of each key, with their commit numbers.
     let mut committed: Vec<Vec<(i64, usize)>> = vec![Vec::new(); size.keys];
     let (mut commits, mut fresh, mut begun) = (0, 0, 0);
     let mut drafts: Vec<Draft> = Vec::new();
@@ -164,11 +164,11 @@ fn size(rng: &mut Rng) -> Size {
     }
 }
 
-/// A search that needs more for so few transactions has gone astray.
+/// No search of so few transactions should need more.
 const MEMORY_LIMIT_BYTES: usize = 16 << 20;
 
-/// How many of so many histories of a store violate the level that is asked for. None may, if the store keeps to that level. Each is decided,
-/// except for `cursor-stability`, which has no decider.
+/// Returns how many of `number` histories violate the level `asked`. Asserts that none violates the store's own level,
+/// and that all are decided, except for `cursor-stability`, which has no decider.
 fn violations(store: Store, data: DataModel, asked: &str, number: u64) -> u64 {
     let isolation = Isolation { level: level(asked), ..Isolation::of(data) };
     let mut invalid = 0;
