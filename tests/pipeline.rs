@@ -44,7 +44,7 @@ fn several_files_are_several_suites_in_every_format() {
     let junit = fs::read_to_string(directory.join("results/junit.xml")).unwrap();
     for part in [
         "name=\"valid.csv: linearizable\"></testcase>",
-        "name=\"invalid.csv: linearizable\"><failure type=\"invalid\" message=\"The history is not linearizable: #4",
+        "name=\"invalid.csv: linearizable\"><failure type=\"invalid\" message=\"Stale read: #4",
         "name=\"broken.edn: no verdict\"><error type=\"environment\"",
     ] {
         assert!(junit.contains(part), "no `{part}` in:\n{junit}");

@@ -98,7 +98,10 @@ impl<'m> Compiled<'m> {
         match next {
             Some(next) if next == self.states[state as usize] => state,
             Some(next) => self.intern(next),
-            None if self.model.is_unreachable(&self.states[state as usize], &self.calls.calls[call as usize]) => {
+            None if self
+                .model
+                .is_unreachable(&self.states[state as usize], &self.calls.calls[call as usize]) =>
+            {
                 UNREACHABLE
             }
             None => REFUSED,

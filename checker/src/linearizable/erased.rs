@@ -13,8 +13,8 @@ use hashbrown::HashTable;
 use labrys_history::{Operation, Value};
 use rustc_hash::FxBuildHasher;
 
-use super::problem::Interval;
 use crate::class::{Class, Role};
+use crate::interval::Interval;
 use crate::model::{Meaning, Model, ModelError};
 use crate::polynomial::ByRole;
 
@@ -150,7 +150,8 @@ impl<M: Model> AnyCalls for Typed<'_, M> {
         let mut state = Model::init(self.model);
         for &position in order {
             let call = self.call(position);
-            state = self.model.step(&state, call).ok_or_else(|| (position, self.model.refusal(&state, call)))?;
+            state =
+                self.model.step(&state, call).ok_or_else(|| (position, self.model.refusal(&state, call)))?;
         }
         Ok(())
     }
@@ -285,7 +286,8 @@ impl<'m> Operations<'m> {
         let mut interned: HashTable<(u64, u32)> = HashTable::new();
         let intervals = (0..).zip(&self.intervals).map(|(position, interval)| {
             let hash = self.calls.hash_of(position);
-            let is_equal = |&(other, first): &(u64, u32)| other == hash && self.calls.are_equal(first, position);
+            let is_equal =
+                |&(other, first): &(u64, u32)| other == hash && self.calls.are_equal(first, position);
             let first = interned.find(hash, is_equal).map(|&(_, first)| first);
             if first.is_none() {
                 interned.insert_unique(hash, (hash, position), |&(hash, _)| hash);

@@ -1,11 +1,11 @@
 //! Builds the evidence for a non-linearizable partition, whichever algorithm decided it.
 //!
 //! The verdict is settled before this module runs ([`Failure`]). Each piece of evidence may run out of budget or fail
-//! independently; the omission is then recorded as a [`CutShort`].
+//! independently; the omission is then recorded as a [`CutShort`](crate::verdict::CutShort).
 //!
 //! - [`Explainer::explain_order`] replays the order before the failure and lists the candidates for the next step.
 //! - [`super::surviving`] finds the last surviving configurations.
-//! - [`crate::minimal`] finds a minimal counterexample.
+//! - [`super::minimal`] finds a minimal counterexample.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,38 +13,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use rustc_hash::FxHashSet;
 
 use super::erased::{Call, Erased, State};
-use super::problem::{Completed, Interval};
+use super::minimal;
 use super::surviving::{self, Cut};
 use crate::budget::{Exhausted, Meter, Pace};
-use crate::check::bug_report;
-use crate::minimal;
+use crate::failure::{Failure, Order, guarded};
+use crate::interval::{Completed, Interval};
 use crate::model::Model;
 use crate::sort::sort_by_numbers;
-use crate::verdict::{Candidate, CutShort, ExplanationPart, NonLinearizable, Step, Surviving};
+use crate::verdict::{Candidate, ExplanationPart, NonLinearizable, Step, Surviving};
 
 /// Maximum number of steps of the longest linearization in the evidence. The last ones are kept.
 pub const STEPS_LIMIT: usize = 1_000;
 /// Maximum number of candidates in the evidence.
 pub const CANDIDATES_LIMIT: usize = 200;
-
-/// An algorithm's finding that a partition is not linearizable.
-#[derive(Clone, Debug)]
-pub(crate) struct Failure {
-    /// Position of the operation whose completion ends the shortest non-linearizable prefix.
-    pub blocked: u32,
-    /// A legal order of all operations that completed before it, if one is known.
-    pub order: Option<Order>,
-    /// The pieces of evidence that are missing, with reasons.
-    pub cut_short: Vec<CutShort>,
-}
-
-/// A partial linearization up to a failure.
-#[derive(Clone, Debug)]
-pub(crate) struct Order {
-    pub positions: Vec<u32>,
-    /// Whether it is known to be a longest one. If not, it is extended greedily.
-    pub is_longest: bool,
-}
 
 /// Returns the evidence for a failure and a one-sentence summary. Pieces that fail are omitted and listed in
 /// `cut_short`.
@@ -97,16 +78,6 @@ pub(crate) fn explain(
     });
     evidence.minimal = found;
     (evidence, reason)
-}
-
-/// Runs `explain`. If it fails or panics, records the reason in `cut_short` and returns `None`.
-pub(crate) fn guarded<T>(
-    part: ExplanationPart,
-    cut_short: &mut Vec<CutShort>,
-    explain: impl FnOnce() -> Result<T, String>,
-) -> Option<T> {
-    let outcome = catch_unwind(AssertUnwindSafe(explain)).unwrap_or_else(|panic| Err(bug_report(&*panic)));
-    outcome.map_err(|reason| cut_short.push(CutShort { part, reason })).ok()
 }
 
 /// The end of a prefix.

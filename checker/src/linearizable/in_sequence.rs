@@ -11,7 +11,7 @@ use labrys_history::Operation;
 use rustc_hash::FxHashMap;
 
 use super::erased::{Call, Erased, State};
-use super::problem::Interval;
+use crate::interval::Interval;
 use crate::model::{Meaning, Model, ModelError};
 
 /// Positions of two consecutive operations of one client that touch, the earlier first.

@@ -40,8 +40,8 @@ pub(crate) fn verify(operations: &Operations<'_>, order: &[u32]) -> Result<(), S
 mod tests {
     use labrys_history::Value;
 
-    use super::super::problem::{Completed, Interval};
     use super::*;
+    use crate::interval::{Completed, Interval};
     use crate::models::{Register, RegisterCall};
 
     #[test]

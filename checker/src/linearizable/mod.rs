@@ -19,7 +19,8 @@
 //! - `erased` erases the model's types, so that all of this is compiled once.
 //! - `in_sequence` keeps a client's operations in program order when their timestamps tie.
 //! - `linearization` replays every order found before the verdict is `valid`.
-//! - `explain`, `surviving` and `reason` build the evidence for an invalid partition.
+//! - `explain`, `surviving`, `minimal` and `reason` build the evidence for an invalid partition.
+//! - [`online`] and `resumable` check a history while it grows.
 
 mod breadth;
 mod compiled;
@@ -32,6 +33,8 @@ mod in_sequence;
 mod initial;
 mod linearization;
 mod memo;
+pub(crate) mod minimal;
+pub mod online;
 mod parts;
 mod path;
 mod problem;
@@ -46,22 +49,21 @@ use std::collections::BTreeMap;
 
 use labrys_history::{History, Operation};
 
+pub use crate::interval::{Completed, Interval};
 pub(crate) use erased::{AnyModel, Call, Erased, Operations};
 pub use explain::{CANDIDATES_LIMIT, STEPS_LIMIT};
-pub(crate) use explain::{Ending, Failure, Order, guarded};
 pub(crate) use initial::{FromInitial, failed_write};
 pub use initial::{INITIAL, Initial, NEVER_OBSERVED};
-pub use problem::{Completed, Interval};
 pub use race::Algorithm;
-pub(crate) use resumable::Resumable;
 pub use surviving::CONFIGURATIONS_LIMIT;
 
 use crate::budget::{Budget, Exhausted, Meter};
 use crate::check::{CheckError, Checker, Context, bug_report};
+use crate::failure::{Failure, Order};
 use crate::model::{Model, ModelError};
-use crate::online::Online;
 use crate::polynomial::{self, Checked};
 use crate::verdict::{CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics};
+use online::Online;
 use problem::Problem;
 use race::Turn;
 use refine::solve;
@@ -283,7 +285,7 @@ impl Answered {
 
 /// Returns whether `intervals` are non-linearizable, using only the general search; `None` if the budget or `steps` run
 /// out. Subtracts the steps used from `steps`.
-pub(crate) fn is_non_linearizable(
+fn is_non_linearizable(
     model: Erased<'_>,
     intervals: &[Interval<Call>],
     meter: &Meter<'_>,

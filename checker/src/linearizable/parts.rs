@@ -300,7 +300,10 @@ impl Part<'_> {
         let mut verdict = match answered.outcome {
             Outcome::Linearizable(order) => match linearization::verify(&self.operations, &order) {
                 Ok(()) => {
-                    assert!(in_sequence::is_kept(&self.touching, &order), "the linearization reorders a client");
+                    assert!(
+                        in_sequence::is_kept(&self.touching, &order),
+                        "the linearization reorders a client"
+                    );
                     let linearization = context.linearization.then(|| operations.names(&order));
                     PartitionVerdict { linearization, ..self.verdict(Validity::Valid, String::new()) }
                 }

@@ -129,7 +129,8 @@ impl Runner for Targeted<'_> {
             }
             let target = reached + self.stride.min((self.beyond - reached) / 2).max(1);
             self.spent += self.search.configurations;
-            self.search = Search::new(self.model, self.problem, self.counted).stopping_at(target).with_target(target);
+            self.search =
+                Search::new(self.model, self.problem, self.counted).stopping_at(target).with_target(target);
         }
     }
 
@@ -190,8 +191,16 @@ pub(crate) fn race(
             None => search,
         };
         let beyond = bound.map_or(problem.completes.len() as u32, |level| level + 1);
-        let runner =
-            Box::new(Targeted { model, problem, counted, search, spent: 0, reached: None, stride: 1, beyond });
+        let runner = Box::new(Targeted {
+            model,
+            problem,
+            counted,
+            search,
+            spent: 0,
+            reached: None,
+            stride: 1,
+            beyond,
+        });
         lanes.push(Lane { name: DEPTH_FIRST, runner, account: limit.account(meter) });
     }
     let mut is_bounded = bound.is_some();

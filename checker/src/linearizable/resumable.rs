@@ -11,8 +11,9 @@ use super::crashed::CrashSets;
 use super::erased::{AnyModel, Call, Erased, Operations, State};
 use super::frontier::{Bits, Configuration, has};
 use super::path::Paths;
-use super::problem::{Completed, Group, Interval, Problem};
+use super::problem::{Group, Problem};
 use crate::budget::{Account, Meter};
+use crate::interval::{Completed, Interval};
 use crate::model::ModelError;
 
 /// A configuration carried between two searches. Its lists of operation IDs are sorted.

@@ -72,7 +72,7 @@
 //! non-crashed operations. No rule loses it: swaps preserve the number, taking pure operations first can only increase
 //! it, and crashed operations do not count.
 
-use super::compiled::{CallId, Compiled, UNREACHABLE, REFUSED, StateId, WORK_PER_STEP};
+use super::compiled::{CallId, Compiled, REFUSED, StateId, UNREACHABLE, WORK_PER_STEP};
 use super::crashed::{CrashSetId, CrashSets};
 use super::erased::Erased;
 use super::frontier::{clear, has, set};
@@ -400,7 +400,10 @@ impl<'p> Search<'p> {
                     UNREACHABLE if level < self.target => return PureScan::Unreachable,
                     UNREACHABLE | REFUSED => {}
                     _ => {
-                        return PureScan::Pure(Candidate { taken: Taken::Entry(entry), next_state: self.state });
+                        return PureScan::Pure(Candidate {
+                            taken: Taken::Entry(entry),
+                            next_state: self.state,
+                        });
                     }
                 }
             }
@@ -429,7 +432,9 @@ impl<'p> Search<'p> {
             let Candidate { taken, .. } = self.candidates[position];
             let Taken::Entry(entry) = taken else { continue };
             let Entry { call, level, .. } = self.problem.entries[entry as usize];
-            if std::mem::replace(&mut self.last_seen[call as usize], self.configurations) == self.configurations {
+            if std::mem::replace(&mut self.last_seen[call as usize], self.configurations)
+                == self.configurations
+            {
                 continue;
             }
             if level < self.target && self.compiled.try_step(self.state, call) == UNREACHABLE {

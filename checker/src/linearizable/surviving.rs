@@ -14,9 +14,10 @@ use super::erased::{Call, State};
 use super::explain::{Ending, Explainer};
 use super::frontier::{self, Bits};
 use super::path::Paths;
-use super::problem::{Interval, Problem};
+use super::problem::Problem;
 use super::search::{Found, Taken};
 use crate::budget::{Account, Exhausted, Meter, Pace};
+use crate::interval::Interval;
 use crate::model::Model;
 use crate::verdict::{Configuration, Surviving};
 

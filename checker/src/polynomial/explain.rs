@@ -11,7 +11,8 @@
 
 use super::{Answer, Partition, Wanted};
 use crate::budget::Meter;
-use crate::linearizable::{Failure, Interval, Order, guarded};
+use crate::failure::{Failure, Order, guarded};
+use crate::interval::Interval;
 use crate::verdict::{CutShort, ExplanationPart};
 
 /// Finds the shortest non-linearizable prefix or, if the budget runs out, the shortest one tried. Returns `None` if the

@@ -28,7 +28,8 @@ mod values;
 
 use crate::budget::{Account, Exhausted, Meter};
 use crate::class::{Class, Role};
-use crate::linearizable::{Call, Erased, Failure, Interval};
+use crate::failure::Failure;
+use crate::interval::Interval;
 use crate::model::Model;
 use containers::{Containers, Values};
 use growing::Growing;
@@ -79,9 +80,9 @@ pub(crate) fn check_operations(
 }
 
 /// Decides `intervals` without locating a violation. Returns `None` if no algorithm applies.
-pub(crate) fn decide(
-    model: Erased<'_>,
-    intervals: &[Interval<Call>],
+pub(crate) fn decide<M: Model>(
+    model: &M,
+    intervals: &[Interval<M::Call>],
     meter: &Meter<'_>,
 ) -> Result<Option<Answer>, Exhausted> {
     let Some(class) = model.class().filter(|class| algorithm(class).is_some()) else { return Ok(None) };

@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use super::{Answer, ByRole, Partition, Wanted};
 use crate::budget::{Exhausted, Meter};
 use crate::class::{Class, Role};
-use crate::linearizable::Failure;
+use crate::failure::Failure;
 use crate::sort::sort_by_numbers;
 
 /// Total work limit, in operations passed to the container algorithm.

@@ -47,8 +47,7 @@ impl Ranked {
         events.extend((0..).zip(operations).filter_map(completion));
         // The stable sort benefits from the invocations usually being sorted already.
         events.sort();
-        let end = u32::try_from(events.len())
-            .expect("fewer than 2^32 events");
+        let end = u32::try_from(events.len()).expect("fewer than 2^32 events");
         let mut spans = vec![Span { from: 0, by: end }; length];
         for (rank, (_, is_completion, position)) in (0..).zip(events) {
             let span = &mut spans[position as usize];

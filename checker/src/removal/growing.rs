@@ -20,7 +20,7 @@ use labrys_history::Value;
 
 use super::{Observers, Removal, Writes, written};
 use crate::class::Role;
-use crate::linearizable::Interval;
+use crate::interval::Interval;
 use crate::polynomial::Kind;
 
 /// Work limit: steps per operation, and a constant. See [`cost`].

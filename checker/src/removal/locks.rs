@@ -33,7 +33,7 @@ use rustc_hash::FxHashMap;
 
 use super::{Observers, Removal};
 use crate::class::Role;
-use crate::linearizable::Interval;
+use crate::interval::Interval;
 
 /// Stands for the acquisition of a permit that is held initially.
 const INITIALLY_HELD: u32 = u32::MAX;

@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use labrys_history::Value;
 
 use crate::class::{Class, Role};
-use crate::linearizable::Interval;
+use crate::interval::Interval;
 use crate::model::Model;
 
 /// The operations that can be dropped from a history, and their dependencies, by position.

@@ -26,7 +26,7 @@ use rustc_hash::FxHashMap;
 
 use super::{Observers, Removal, Writes};
 use crate::class::Role;
-use crate::linearizable::Interval;
+use crate::interval::Interval;
 
 /// Positions of the operations on one value.
 #[derive(Default)]

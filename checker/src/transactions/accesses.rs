@@ -43,7 +43,12 @@ pub(super) struct Accesses {
 impl Accesses {
     /// Creates an empty relation.
     pub fn new(sessions: usize, keys: usize) -> Accesses {
-        Accesses { sessions: vec![Vec::new(); sessions], unfinished: vec![None; sessions], keys, ..Accesses::default() }
+        Accesses {
+            sessions: vec![Vec::new(); sessions],
+            unfinished: vec![None; sessions],
+            keys,
+            ..Accesses::default()
+        }
     }
 
     /// Adds the next operation in order of invocation, with its external reads and the keys that it wrote.

@@ -21,7 +21,7 @@ use labrys_history::Operation;
 
 use super::accesses::{Accesses, Read};
 use super::consistency::{Level, Levels};
-use super::contradiction::{self, Orders, Describe};
+use super::contradiction::{self, Describe, Orders};
 use super::findings::Findings;
 use super::history::{Action, INITIAL, NONE, Step, Transactions, end_of, sessions_of};
 use super::list_append::Lists;
@@ -187,7 +187,9 @@ impl AxiomCheck<'_> {
             return Ok(None);
         }
         let anomaly = self.anomaly_of_keys(transactions, meter)?;
-        if anomaly.is_some() || self.has_order(transactions, &accesses, constraints, Effort::Complete, meter)? {
+        if anomaly.is_some()
+            || self.has_order(transactions, &accesses, constraints, Effort::Complete, meter)?
+        {
             return Ok(anomaly);
         }
         let mut what = format!("no order of all transactions that {level} allows explains what was read");
@@ -235,7 +237,11 @@ impl AxiomCheck<'_> {
     }
 
     /// Fast path: returns whether the greedy search finds a commit order that also respects real time.
-    fn has_real_time_order(&self, transactions: &Transactions<'_>, meter: &Meter<'_>) -> Result<bool, Exhausted> {
+    fn has_real_time_order(
+        &self,
+        transactions: &Transactions<'_>,
+        meter: &Meter<'_>,
+    ) -> Result<bool, Exhausted> {
         let accesses = &accesses(transactions, None, Order::Realtime);
         let are_unknown = (0..accesses.number()).filter(|operation| !accesses.is_known(*operation));
         if are_unknown.count() > MAX_INDETERMINATE {

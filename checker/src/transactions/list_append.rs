@@ -258,7 +258,8 @@ fn check_reads<'h>(
         let Longest { read: LongestRead { reader: other, list: longest, .. }, initial, .. } =
             longest[key as usize];
         findings.add(transactions, Anomaly::IncompatibleOrder, || {
-            let (key, list, longest) = (transactions.keys[key as usize], format_list(list), format_list(longest));
+            let (key, list, longest) =
+                (transactions.keys[key as usize], format_list(list), format_list(longest));
             (vec![reader, other], format!("T1 read {list} from key {key}, but T2 read {longest}"))
         });
         let mut shown: FxHashSet<u32> = FxHashSet::default();

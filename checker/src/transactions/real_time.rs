@@ -199,7 +199,8 @@ mod tests {
             let of_sessions = seen::constraints(&accesses, Kept::ALL, &meter).unwrap();
             assert_eq!(earlier(&accesses, &found), earlier(&accesses, &of_sessions), "{number}: {recipe:?}");
             let ends: Vec<u64> = transactions.operations.iter().map(end_of).collect();
-            let exists = sequence::exists(&accesses, &found, &ends, false, sequence::Effort::Complete, &meter);
+            let exists =
+                sequence::exists(&accesses, &found, &ends, false, sequence::Effort::Complete, &meter);
             assert_eq!(exists, Ok(true), "{number}: {recipe:?}");
         }
     }

@@ -55,7 +55,11 @@ pub(super) fn exists(
     };
     if let Some(order) = &order {
         // `check` reports a panic as a bug, with the verdict unknown.
-        assert_eq!(verify(accesses, &known, is_exclusive, order), Ok(()), "the commit order failed its replay");
+        assert_eq!(
+            verify(accesses, &known, is_exclusive, order),
+            Ok(()),
+            "the commit order failed its replay"
+        );
     }
     Ok(order.is_some())
 }
@@ -103,7 +107,10 @@ fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32])
     let mut positions = vec![NONE; accesses.number() as usize];
     let mut last_writers = vec![INITIAL; accesses.keys];
     for (position, &operation) in (0..).zip(order) {
-        require(std::mem::replace(&mut positions[operation as usize], position) == NONE, "no operation twice")?;
+        require(
+            std::mem::replace(&mut positions[operation as usize], position) == NONE,
+            "no operation twice",
+        )?;
         for read in accesses.reads(operation) {
             require(last_writers[read.key as usize] == read.writer, "reads return the last write")?;
         }
@@ -115,10 +122,14 @@ fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32])
             }
         }
     }
-    let is_required = |operation: &u32| accesses.is_known(*operation) || !accesses.writes(*operation).is_empty();
+    let is_required =
+        |operation: &u32| accesses.is_known(*operation) || !accesses.writes(*operation).is_empty();
     let mut required = (0..accesses.number()).filter(is_required);
     require(required.all(|operation| positions[operation as usize] != NONE), "no operation is missing")?;
-    require(pairs(known).all(|(from, to)| positions[from as usize] < positions[to as usize]), "known edges hold")
+    require(
+        pairs(known).all(|(from, to)| positions[from as usize] < positions[to as usize]),
+        "known edges hold",
+    )
 }
 
 /// The greedy search. Returns an order, or `None` if there is none. Fails with [`Exhausted::Steps`] after `dead_ends` dead ends without
@@ -391,7 +402,7 @@ mod tests {
             let is_known = rng.random_bool(0.8);
             let read = |key: u32| {
                 let versions = &writers[key as usize];
- let writer = *versions[versions.len().saturating_sub(staleness)..].choose(rng)?;
+                let writer = *versions[versions.len().saturating_sub(staleness)..].choose(rng)?;
                 (is_known && rng.random_bool(reading)).then_some(Read { key, writer })
             };
             let reads: Vec<Read> = (0..keys).filter_map(read).collect();
@@ -414,7 +425,8 @@ mod tests {
             for (accesses, is_exclusive) in [(&whole, false), (&split, false), (&split, true)] {
                 let ends: Vec<u64> = (0..accesses.number()).map(|_| rng.random()).collect();
                 let known = precedence(accesses, &[]);
-                let expected = search(Order::new(accesses, &known, is_exclusive), &ends, usize::MAX, &meter).unwrap();
+                let expected =
+                    search(Order::new(accesses, &known, is_exclusive), &ends, usize::MAX, &meter).unwrap();
                 let found = polygraph::solve(accesses, pairs(&known), &ends, is_exclusive, &meter).unwrap();
                 assert_eq!(found.is_some(), expected.is_some(), "{number}, {is_exclusive}: {accesses:?}");
                 counts[usize::from(found.is_some())] += 1;

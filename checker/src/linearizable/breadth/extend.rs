@@ -2,7 +2,9 @@
 
 use super::super::compiled::{CallId, Compiled, REFUSED, StateId};
 use super::super::crashed::CrashSetId;
-use super::super::frontier::{Bits, Configuration, append, intersection, clear, has, intersects, set, union, difference};
+use super::super::frontier::{
+    Bits, Configuration, append, clear, difference, has, intersection, intersects, set, union,
+};
 use super::super::problem::{Group, NONE};
 use super::super::search::{Taken, UNCOUNTED};
 use super::{Breadth, Item, Move, Options};
@@ -234,7 +236,15 @@ impl<const W: usize> Breadth<'_, W> {
         }
         let equal = self.equal(&self.in_flight, call);
         let taken = Taken::Crashed(group);
-        self.moves.push(Move { taken, next, slot: 0, is_blind_write: false, equal, enables, enables_crashed });
+        self.moves.push(Move {
+            taken,
+            next,
+            slot: 0,
+            is_blind_write: false,
+            equal,
+            enables,
+            enables_crashed,
+        });
     }
 }
 
@@ -249,5 +259,9 @@ fn should_try<const W: usize>(from: &Configuration<W>, step: &Move<W>) -> bool {
     let earlier = intersection(&step.equal, &from.available);
     let is_done = has(&from.done, step.slot);
     has(&from.available, step.slot)
-        && if is_done || step.is_blind_write { earlier == [0; W] } else { difference(&earlier, &from.done) == [0; W] }
+        && if is_done || step.is_blind_write {
+            earlier == [0; W]
+        } else {
+            difference(&earlier, &from.done) == [0; W]
+        }
 }

@@ -44,7 +44,7 @@ use super::compiled::{Compiled, StateId, WORK_PER_STEP};
 use super::crashed::CrashSets;
 use super::domain::{Domain, blind_writes};
 use super::erased::{Erased, State};
-use super::frontier::{Antichain, Bits, Configuration, intersection, clear, has, set, union, difference};
+use super::frontier::{Antichain, Bits, Configuration, clear, difference, has, intersection, set, union};
 use super::path::{PathId, Paths, Start};
 use super::problem::{Entry, Problem};
 use super::search::{Found, Taken};

@@ -15,8 +15,8 @@ use rand::Rng as _;
 pub(crate) use self::object::{Answer, Called, Object, Op, Outcome, recorded};
 use self::object::{assert_linearization, is_linearizable, random_history};
 use crate::check::Context;
-use crate::linearizable::{self, Algorithm, Call, Decision, Interval, Operations, decided};
-use crate::minimal::Bonds;
+use crate::linearizable::minimal::Bonds;
+use crate::linearizable::{self, Algorithm, Call, Decision, Interval, Operations, decide_erased};
 use crate::model::Model;
 use crate::models;
 use crate::removal::Removal;
@@ -84,7 +84,7 @@ fn assert_part_is_right<O: Object>(
     let operations = operations_on(model, &part);
     for algorithm in [Algorithm::Auto, ALGORITHMS[number as usize % ALGORITHMS.len()]] {
         let context = || format!("{} {number}, {algorithm:?}, {expected}: {part:#?}", O::NAME);
-        match decided(&operations, &Context { algorithm, ..Context::default() }) {
+        match decide_erased(&operations, &Context { algorithm, ..Context::default() }) {
             Decision::Linearizable(order) => {
                 assert!(expected, "{}", context());
                 let order: Vec<usize> = order.iter().map(|&operation| operation as usize).collect();

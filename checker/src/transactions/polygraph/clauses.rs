@@ -76,7 +76,9 @@ impl Clauses {
     pub fn bytes(&self) -> usize {
         let per_variable = size_of::<Option<Assignment>>() + 2 * size_of::<Vec<usize>>();
         let per_clause = size_of::<Vec<Literal>>() + 2 * size_of::<usize>();
-        self.assignments.len() * per_variable + self.clauses.len() * per_clause + self.literals * size_of::<Literal>()
+        self.assignments.len() * per_variable
+            + self.clauses.len() * per_clause
+            + self.literals * size_of::<Literal>()
     }
 
     /// Assigns an unassigned literal at a new decision level.
@@ -167,7 +169,8 @@ impl Clauses {
                     _ => learned.push(literal),
                 }
             }
-            let latest = *trail.find(|literal| seen.contains(&literal.variable())).expect("a literal of this level");
+            let latest =
+                *trail.find(|literal| seen.contains(&literal.variable())).expect("a literal of this level");
             unresolved -= 1;
             if unresolved == 0 {
                 learned.insert(0, !latest);

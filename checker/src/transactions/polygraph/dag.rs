@@ -84,12 +84,18 @@ impl Dag {
     ///
     /// # Errors
     /// If that would close a cycle, changes nothing and returns the literals on a path from `target` to a source.
-    pub fn add(&mut self, sources: &[u32], target: u32, literal: Option<Literal>) -> Result<(), Vec<Literal>> {
+    pub fn add(
+        &mut self,
+        sources: &[u32],
+        target: u32,
+        literal: Option<Literal>,
+    ) -> Result<(), Vec<Literal>> {
         let first = self.positions[target as usize];
         let last = sources.iter().map(|source| self.positions[*source as usize]).max().unwrap_or(0);
         if first < last {
             let reached = self.descendants(target, last);
-            let cycle = reached.iter().find(|node| sources.contains(node)).map(|node| self.path(target, *node));
+            let cycle =
+                reached.iter().find(|node| sources.contains(node)).map(|node| self.path(target, *node));
             if cycle.is_none() {
                 self.order[first..=last].sort_by_key(|node| self.parents[*node as usize].is_some());
                 (first..=last).for_each(|position| self.positions[self.order[position] as usize] = position);

@@ -57,7 +57,8 @@ pub(super) fn solve(
             Ok(()) => match solver.replay() {
                 Some((earlier, later)) => solver.decide(earlier, later),
                 None => {
-                    let operations = solver.dag.order.iter().copied().filter(|node| *node < accesses.number());
+                    let operations =
+                        solver.dag.order.iter().copied().filter(|node| *node < accesses.number());
                     return Ok(Some(operations.collect()));
                 }
             },
@@ -170,7 +171,9 @@ impl<'a> Solver<'a> {
                     position(writer) > position(self.start(node))
                         || self.readers[write].iter().any(|reader| position(*reader) > position(node))
                 };
-                if let Some((writer, _)) = writes.iter().filter_map(|key| self.latest[*key as usize]).find(is_in_use) {
+                if let Some((writer, _)) =
+                    writes.iter().filter_map(|key| self.latest[*key as usize]).find(is_in_use)
+                {
                     return Some((writer, node));
                 }
                 for (write, key) in self.accesses.numbered_writes(node) {
@@ -225,7 +228,9 @@ impl<'a> Solver<'a> {
     fn propagate(&mut self) -> Result<(), Vec<Literal>> {
         while let Some(&literal) = self.clauses.trail().get(self.propagated.len()) {
             self.propagated.push(self.dag.added());
-            let cycle = |path: Vec<Literal>| path.into_iter().chain([literal]).map(|on_cycle| !on_cycle).collect::<Vec<_>>();
+            let cycle = |path: Vec<Literal>| {
+                path.into_iter().chain([literal]).map(|on_cycle| !on_cycle).collect::<Vec<_>>()
+            };
             self.add_edges(literal).map_err(cycle)?;
             self.clauses.propagate(literal)?;
         }

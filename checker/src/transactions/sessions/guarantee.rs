@@ -77,7 +77,9 @@ impl Guarantee {
             Guarantee::MonotonicWrites => {
                 "monotonic-reads; seeing a write implies seeing its process's earlier writes"
             }
-            Guarantee::WritesFollowReads => "monotonic-reads; seeing a write implies seeing what its process had read",
+            Guarantee::WritesFollowReads => {
+                "monotonic-reads; seeing a write implies seeing what its process had read"
+            }
             Guarantee::Pram => "monotonic-reads, read-your-writes and monotonic-writes",
             Guarantee::Causal => "pram and writes-follow-reads",
             Guarantee::CausalConvergence => "causal, and all processes see the writes in one order",

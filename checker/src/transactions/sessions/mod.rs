@@ -116,7 +116,8 @@ fn sequential_violation(
     meter: &Meter<'_>,
 ) -> Result<Option<Evidence>, Exhausted> {
     let constraints = seen::constraints(accesses, seen::Kept::ALL, meter)?;
-    let exists = sequence::exists(accesses, &constraints, &calls.ends(), false, sequence::Effort::Complete, meter)?;
+    let exists =
+        sequence::exists(accesses, &constraints, &calls.ends(), false, sequence::Effort::Complete, meter)?;
     let what =
         "no order of all operations, with those of each process in their order, explains what was read";
     Ok((!exists).then(|| Evidence::Broken { what: what.to_owned(), events: Vec::new() }))

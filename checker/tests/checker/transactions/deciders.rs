@@ -346,7 +346,12 @@ fn extends(
     })
 }
 
-fn satisfies_axiom(case: &Case, demand: &str, is_direct: &dyn Fn(usize, usize) -> bool, order: &[usize]) -> bool {
+fn satisfies_axiom(
+    case: &Case,
+    demand: &str,
+    is_direct: &dyn Fn(usize, usize) -> bool,
+    order: &[usize],
+) -> bool {
     let txns = &case.txns;
     let place = |txn: usize| order.iter().position(|other| *other == txn).expect("all are in the order");
     let all = || 0..txns.len();

@@ -339,7 +339,8 @@ impl Oracle<'_> {
     fn is_acyclic(&self) -> bool {
         let (ops, mut issued): (_, Set) = (self.ops, 0);
         for op in (0..ops.len()).cycle().take(ops.len() * ops.len()) {
-            let earlier = (0..op).filter(|other| ops[*other].is_known && ops[*other].process == ops[op].process);
+            let earlier =
+                (0..op).filter(|other| ops[*other].is_known && ops[*other].process == ops[op].process);
             if earlier.chain(self.source[op]).all(|other| issued >> other & 1 == 1) {
                 issued |= 1 << op;
             }
@@ -408,7 +409,8 @@ fn random(rng: &mut Rng) -> Vec<Op> {
     }
     // A write, or a cas that is last in its process, may have an unknown outcome if a read shows that it took effect.
     for op in 0..ops.len() {
-        let shows = |other: &Op| other.key == ops[op].key && other.read == ops[op].written && other.written.is_none();
+        let shows =
+            |other: &Op| other.key == ops[op].key && other.read == ops[op].written && other.written.is_none();
         let is_last = ops[op + 1..].iter().all(|other| other.process != ops[op].process);
         if (ops[op].read.is_none() || is_last) && ops.iter().any(shows) && rng.random_bool(0.3) {
             ops[op].is_known = false;

@@ -14,8 +14,9 @@
 use labrys_history::{Event, EventKind, Operation, OrderBy, Value};
 use rustc_hash::FxHashMap;
 
+use super::erased::AnyModel;
+use super::resumable::Resumable;
 use crate::budget::{Budget, Meter};
-use crate::linearizable::{AnyModel, Resumable};
 use crate::model::ModelError;
 
 /// The first completion that cannot be linearized.

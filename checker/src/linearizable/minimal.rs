@@ -14,9 +14,12 @@ use std::cell::Cell;
 
 use labrys_history::Value;
 
+use super::erased::{Call, Erased};
+use super::explain::Ending;
+use super::is_non_linearizable;
 use crate::budget::{Account, Exhausted, Meter};
 use crate::class::Role;
-use crate::linearizable::{Call, Ending, Erased, Interval, is_non_linearizable};
+use crate::interval::Interval;
 use crate::model::Model;
 use crate::polynomial::{self, Answer};
 use crate::removal::Removal;
@@ -96,16 +99,15 @@ fn prefix(
     ending: &Ending,
     account: &mut Account<'_>,
 ) -> Result<Vec<Interval<Call>>, String> {
-    let is_required =
-        |interval: &Interval<Call>| interval.operation == ending.operation || ending.completes_within(interval);
+    let is_required = |interval: &Interval<Call>| {
+        interval.operation == ending.operation || ending.completes_within(interval)
+    };
     let is_inside = |interval: &&Interval<Call>| {
         ending.has(interval) && (is_required(interval) || !model.is_pure(&interval.call))
     };
     let operations = intervals.iter().filter(is_inside).count();
     if operations > OPERATIONS_LIMIT {
-        return Err(format!(
-            "the prefix has {operations} operations, but the limit is {OPERATIONS_LIMIT}"
-        ));
+        return Err(format!("the prefix has {operations} operations, but the limit is {OPERATIONS_LIMIT}"));
     }
     // For the prefix and one candidate.
     account.set(2 * operations * size_of::<Interval<Call>>()).map_err(|why| why.to_string())?;
@@ -136,7 +138,7 @@ fn with_fewer_pure(
             interval.operation == blocked || !model.is_pure(&interval.call) || (only_unequal && !is_unequal)
         };
         let rest: Vec<Interval<Call>> = prefix.iter().filter(stays).cloned().collect();
-        if let Ok(Some(Answer::NonLinearizable)) = polynomial::decide(model, &rest, meter) {
+        if let Ok(Some(Answer::NonLinearizable)) = polynomial::decide(&model, &rest, meter) {
             return rest;
         }
     }
@@ -330,7 +332,7 @@ impl Reduction<'_> {
         }
         let part: Vec<Interval<Call>> =
             positions.iter().map(|&position| self.prefix[position as usize].clone()).collect();
-        match polynomial::decide(self.model, &part, self.meter) {
+        match polynomial::decide(&self.model, &part, self.meter) {
             Ok(Some(answer)) => answer == Answer::NonLinearizable,
             Ok(None) => self.is_violation_by_search(&part),
             Err(exhausted) => self.reject_undecided(Some(exhausted)),
