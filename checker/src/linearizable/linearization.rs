@@ -1,13 +1,13 @@
 //! Verifies a linearization before the verdict `valid` is given.
 //!
-//! The checks follow the definition (Herlihy and Wing 1990, section 2) and do not depend on how the order was found. They use only
-//! [`Model::init`](crate::model::Model::init) and [`Model::step`](crate::model::Model::step), so neither a bug in an algorithm nor a wrong
-//! hint of a model can cause a false `valid`. O(n) steps of the model.
+//! The checks follow the definition (Herlihy and Wing 1990, section 2) and do not depend on how the order was found.
+//! They use only [`Model::init`](crate::model::Model::init) and [`Model::step`](crate::model::Model::step), so neither
+//! a bug in an algorithm nor a wrong hint of a model can cause a false `valid`. O(n) steps of the model.
 
 use super::erased::Operations;
 
-/// Checks that `order`, a list of positions, contains every completed operation once and every other one at most once, respects
-/// real time, and is legal in the model.
+/// Checks that `order`, a list of positions, contains every completed operation once and every other one at most once,
+/// respects real time, and is legal in the model.
 ///
 /// # Errors
 /// Describes the first rule that is broken.

@@ -1,4 +1,5 @@
 //! The depth-first search for a linearization.
+//!
 //! The algorithm is that of Wing and Gong, "Testing and verifying concurrent objects" (J. Parallel Distrib. Comput. 17,
 //! 1993), with Lowe's memoization ("Testing for linearizability", Concurrency Computat.: Pract. Exper. 29, 2017). A
 //! configuration consists of a level (see [`super::problem`]), the linearized operations in flight, the state, and the
@@ -6,8 +7,8 @@
 //! completes at the current level is linearized, the level advances to the next completion that is not. Reaching the
 //! last level means that everything is linearized.
 //!
-//! The worst case is exponential in the number of operations in flight (the problem is NP-complete), not in the length: for
-//! each level there are at most 2^(in flight) × states × crash sets configurations, and each is entered once.
+//! The worst case is exponential in the number of operations in flight (the problem is NP-complete), not in the length:
+//! for each level there are at most 2^(in flight) × states × crash sets configurations, and each is entered once.
 //!
 //! # Uncounted crashed operations
 //!
@@ -19,8 +20,9 @@
 //! # Pruning rules and their proof
 //!
 //! Call a configuration *good to level l* if some sequence of steps leads from it to level l or beyond, and let its
-//! *distance* be the least number of steps of such a sequence. Call it *closed* if no pure operation in flight is legal in
-//! it, and *searched* if its steps were tried. The claim is that, if the start is good to l, then the search reaches l.
+//! *distance* be the least number of steps of such a sequence. Call it *closed* if no pure operation in flight is legal
+//! in it, and *searched* if its steps were tried. The claim is that, if the start is good to l, then the search reaches
+//! l.
 //!
 //! From every configuration the search first moves to a closed one (first rule below), which is good to l if the
 //! original is, at no greater distance. Suppose that l is not reached. Among the searched closed configurations that
@@ -29,11 +31,10 @@
 //! closure gives a contradiction: it exhibits a searched closed configuration that is good to l and has a smaller
 //! distance than d, or the same distance and was searched before C.
 //!
-//! - **Pure operations first.** If a pure operation p in flight is legal, it is linearized at once and nothing else is tried.
-//!   p is in flight, so everything that must precede it is linearized, and it may come now. In a shortest sequence p can
-//!   be moved to the front if it occurs, since it changed no state and all other steps stay legal; if it does not occur, it
-//!   can be taken now and the rest stays legal. Either way what is reached by p is good, with no greater distance.
-//!   Operations in flight are finite, so this ends in a closed configuration.
+//! - **Pure operations first.** If a pure operation p in flight is legal, it is linearized at once and nothing else is
+//!   tried. Real time allows this, because p is in flight. If p occurs in a shortest sequence, it can move to the front,
+//!   since it changes no state; if not, it can be prepended. Either way, the configuration after p is good at no greater
+//!   distance. There are finitely many operations in flight, so this ends in a closed configuration.
 //! - **Memo.** The closure of C' equals a searched configuration, whose distance is at most d - 1.
 //! - **Equal calls in flight.** Of operations in flight with equal calls, only the one that completes first is tried.
 //!   Suppose a sequence takes b now and an equal a, which completes before b, later or never. Swap them: both are in

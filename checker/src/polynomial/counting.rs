@@ -5,8 +5,7 @@
 //!
 //! **Ranks of the additions.** Let V be the greatest number that a completed operation proves to be reached. The j-th
 //! addition happens at rank cⱼ, with c₁ ≤ c₂ ≤ … . A reader can be placed if and only if its span meets [c_v, c_{w+1}].
-//! So an order exists if
-//! and only if the additions can be given ranks in their spans such that:
+//! So an order exists if and only if the additions can be given ranks in their spans such that:
 //!
 //! - for j ≤ V, the j-th is in the window [lⱼ, hⱼ], where lⱼ is the last start of a reader with w < j and hⱼ is the
 //!   first end of a reader with v ≥ j;

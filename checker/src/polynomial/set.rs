@@ -10,7 +10,7 @@
 //! last. An order is then legal if and only if:
 //!
 //! 1. all readers of Gₖ follow some insertion of each value that belongs to Gₖ, and precede all insertions of later
-//! values;
+//!    values;
 //! 2. `Contains(v, false)` precedes all insertions of v, and `Contains(v, true)` follows one.
 //!
 //! A placement (see `ranks`) gives each operation the least rank that real time and these rules allow, along the chain.

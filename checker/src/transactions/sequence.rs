@@ -1,17 +1,20 @@
-//! Searches for a total order of all operations that respects session order and explains every read. If real time counts, an operation
-//! that completed before another one was invoked comes first.
+//! Searches for a total order of all operations that respects session order and explains every read. If real time
+//! counts, an operation that completed before another one was invoked comes first.
 //!
-//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · sessions) if it needs no backtracking, as is usual
-//! when timestamps reflect the commit order. The set of placed operations determines what may come next, whatever their order, because a
-//! value is overwritten only after all its readers (Biswas and Enea, "On the complexity of checking transactional consistency",
-//! OOPSLA 2019). The search therefore memoizes the sets that led to a dead end.
+//! The problem is NP-complete. A greedy depth-first search runs first, and takes O(n · sessions) if it needs no
+//! backtracking, as is usual when timestamps reflect the commit order. The set of placed operations determines what may
+//! come next, whatever their order, because a value is overwritten only after all its readers (Biswas and Enea, "On the
+//! complexity of checking transactional consistency", OOPSLA 2019). The search therefore memoizes the sets that led to
+//! a dead end.
 //!
-//! Most operations need no choice and are placed as early as possible: see [`Order::is_safe`]. A wrong choice may show only when all
-//! concurrent operations are placed, so a search that makes no progress prunes [deadlocked](Order::is_deadlocked) prefixes. After too many
-//! dead ends, the [`polygraph`] solver takes over. Either way, the order found is [replayed](verify) before it counts.
+//! Most operations need no choice and are placed as early as possible: see [`Order::is_safe`]. A wrong choice may show
+//! only when all concurrent operations are placed, so a search that makes no progress prunes
+//! [deadlocked](Order::is_deadlocked) prefixes. After too many dead ends, the [`polygraph`] solver takes over. Either
+//! way, the order found is [replayed](verify) before it counts.
 //!
-//! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations ([`Accesses::split`]). Under snapshot
-//! isolation, transactions that write the same key do not overlap: the first operation claims the keys that the second will write.
+//! **Snapshots**: a transaction that reads from one state and writes to a later one is two operations
+//! ([`Accesses::split`]). Under snapshot isolation, transactions that write the same key do not overlap: the first
+//! operation claims the keys that the second will write.
 
 use rustc_hash::FxHashSet;
 
@@ -29,8 +32,8 @@ const MAX_DEAD_ENDS: usize = 256;
 
 /// Returns whether an order exists that also satisfies `constraints`.
 ///
-/// `ends` are the completion times, used only as a heuristic. If `is_exclusive`, each pair of operations is one transaction, and
-/// transactions that write the same key do not overlap.
+/// `ends` are the completion times, used only as a heuristic. If `is_exclusive`, each pair of operations is one
+/// transaction, and transactions that write the same key do not overlap.
 ///
 /// # Errors
 /// Returns the limit that was reached.
@@ -73,7 +76,8 @@ pub(super) enum Effort {
     Complete,
 }
 
-/// Returns the edges that every order must respect: session order, write-read dependencies, `constraints` and real time.
+/// Returns the edges that every order must respect: session order, write-read dependencies, `constraints` and real
+/// time.
 fn precedence(accesses: &Accesses, constraints: &[Constraint]) -> Graph {
     let mut edges = Edges::new(accesses.number() as usize);
     for operation in 0..accesses.number() {
@@ -132,8 +136,8 @@ fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32])
     )
 }
 
-/// The greedy search. Returns an order, or `None` if there is none. Fails with [`Exhausted::Steps`] after `dead_ends` dead ends without
-/// progress, or after that many more than there are operations.
+/// The greedy search. Returns an order, or `None` if there is none. Fails with [`Exhausted::Steps`] after `dead_ends`
+/// dead ends without progress, or after that many more than there are operations.
 fn search(
     mut order: Order<'_>,
     ends: &[u64],
@@ -413,7 +417,8 @@ mod tests {
         accesses
     }
 
-    /// `tests/checker/transactions/deciders.rs` compares the greedy search with brute force. Its histories are too small to reach the solver.
+    /// `tests/checker/transactions/deciders.rs` compares the greedy search with brute force. Its histories are too
+    /// small to reach the solver.
     #[test]
     fn the_solver_agrees_with_the_exhaustive_search() {
         let meter = Meter::new(Budget::unlimited());

@@ -44,7 +44,7 @@ fn the_time_limit_is_measured_by_the_injected_clock() {
     assert_eq!(verdict.validity, Validity::Unknown);
     let (begin, end) = (
         "Key 0: the time limit of 50ms ran out after linearizing ",
-        " of 261 completed operations; up to 261 at a time, and 0 crashed",
+        " of 261 completed operations; up to 261 were concurrent and 0 crashed",
     );
     assert!(verdict.reason.starts_with(begin) && verdict.reason.ends_with(end), "{}", verdict.reason);
     assert_eq!(readings.into_inner(), 51, "looked at until it said 50, and not again");

@@ -115,7 +115,7 @@ fn the_reason_names_a_newer_value_or_a_possible_state_if_real_time_allows_the_re
     for (before, reason) in [
         (
             "0 inv w1; 0 ok",
-            "#5 (process 2) read 1, but #3 (process 2) had already read the newer value 2. 1 was written by #0 (process 0).",
+            "Stale read: #5 (process 2) read 1, but #3 (process 2) had already read the newer value 2. 1 was written by #0 (process 0).",
         ),
         (
             // The register held the value twice, so a newer value proves nothing.

@@ -1,5 +1,5 @@
-//! The Boolean half of the [polygraph solver](super): an assignment trail, unit propagation with two watched literals, and
-//! first-UIP clause learning (Eén and Sörensson, "An extensible SAT-solver", SAT 2003).
+//! The Boolean half of the [polygraph solver](super): an assignment trail, unit propagation with two watched literals,
+//! and first-UIP clause learning (Eén and Sörensson, "An extensible SAT-solver", SAT 2003).
 //!
 //! Variables are created on demand, and the caller makes all decisions.
 
@@ -135,8 +135,9 @@ impl Clauses {
         conflict.map_or(Ok(()), Err)
     }
 
-    /// Learns a clause from `conflict`, backjumps, and assigns the literal that the clause implies, which is then last on the trail.
-    /// All literals of `conflict` are false, at least one of them at the current decision level, which must not be 0.
+    /// Learns a clause from `conflict`, backjumps, and assigns the literal that the clause implies, which is then last
+    /// on the trail. All literals of `conflict` are false, at least one of them at the current decision level, which
+    /// must not be 0.
     pub fn learn(&mut self, conflict: &[Literal]) {
         let mut learned = self.analyze(conflict);
         learned[1..].sort_by_key(|literal| std::cmp::Reverse(self.level(*literal)));
@@ -155,7 +156,8 @@ impl Clauses {
         self.clauses.push(learned);
     }
 
-    /// Resolves `conflict` until one literal of the current level remains, and returns the clause with that literal first.
+    /// Resolves `conflict` until one literal of the current level remains, and returns the clause with that literal
+    /// first.
     fn analyze(&self, conflict: &[Literal]) -> Vec<Literal> {
         let mut seen = rustc_hash::FxHashSet::default();
         let (mut learned, mut unresolved) = (Vec::new(), 0);

@@ -24,7 +24,8 @@ pub(super) struct Dag {
     parents: Vec<Option<Edge>>,
 }
 
-/// Returns a topological order that takes the available node with the lowest `priority` first, or `None` if there is a cycle.
+/// Returns a topological order that takes the available node with the lowest `priority` first, or `None` if there is a
+/// cycle.
 pub(super) fn sort(successors: &[Vec<u32>], priority: impl Fn(u32) -> u64) -> Option<Vec<u32>> {
     let mut in_degrees = vec![0_u32; successors.len()];
     successors.iter().flatten().for_each(|to| in_degrees[*to as usize] += 1);
@@ -41,8 +42,8 @@ pub(super) fn sort(successors: &[Vec<u32>], priority: impl Fn(u32) -> u64) -> Op
     (order.len() == successors.len()).then_some(order)
 }
 
-/// Re-sorts a topological `order` so that each node is midway between its earliest and its latest possible depth. This approximates
-/// the order of execution without using timestamps.
+/// Re-sorts a topological `order` so that each node is midway between its earliest and its latest possible depth. This
+/// approximates the order of execution without using timestamps.
 pub(super) fn centered(successors: &[Vec<u32>], mut order: Vec<u32>) -> Vec<u32> {
     let (mut depths, mut heights) = (vec![0_i64; order.len()], vec![0_i64; order.len()]);
     for &node in &order {
@@ -79,8 +80,8 @@ impl Dag {
         }
     }
 
-    /// Adds an edge from each of `sources` to `target`. If necessary, moves `target` and its descendants to just after the last
-    /// source; nodes before `target` keep their positions. Linear in the nodes and edges between the two.
+    /// Adds an edge from each of `sources` to `target`. If necessary, moves `target` and its descendants to just after
+    /// the last source; nodes before `target` keep their positions. Linear in the nodes and edges between the two.
     ///
     /// # Errors
     /// If that would close a cycle, changes nothing and returns the literals on a path from `target` to a source.
@@ -110,8 +111,8 @@ impl Dag {
         Ok(())
     }
 
-    /// Returns `root` and its descendants up to position `last`, and records their `parents`. A 0-1 breadth-first search: each path
-    /// has as few literals as possible, which keeps learned clauses short.
+    /// Returns `root` and its descendants up to position `last`, and records their `parents`. A 0-1 breadth-first
+    /// search: each path has as few literals as possible, which keeps learned clauses short.
     fn descendants(&mut self, root: u32, last: usize) -> Vec<u32> {
         let mut reached = Vec::new();
         let mut queue: VecDeque<(u32, Edge)> = VecDeque::from([(root, (root, None))]);

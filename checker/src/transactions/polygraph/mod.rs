@@ -1,20 +1,22 @@
 //! A conflict-driven solver for the orders that the greedy search in [`super::sequence`] does not find quickly.
 //!
-//! For any two writers `a` and `b` of a key, either `a` and all readers of its value precede `b`, or the reverse. Under snapshot
-//! isolation, `a` must also commit before `b` starts. An order exists if and only if these choices can be made without closing a cycle:
-//! the polygraph is acyclic (Papadimitriou, "The serializability of concurrent database updates", JACM 1979). Cobra (OSDI 2020) and
-//! PolySI (VLDB 2023) give all choices to an SMT solver. There are quadratically many, so this solver creates them lazily:
+//! For any two writers `a` and `b` of a key, either `a` and all readers of its value precede `b`, or the reverse. Under
+//! snapshot isolation, `a` must also commit before `b` starts. An order exists if and only if these choices can be made
+//! without closing a cycle: the polygraph is acyclic (Papadimitriou, "The serializability of concurrent database
+//! updates", JACM 1979). Cobra (OSDI 2020) and PolySI (VLDB 2023) give all choices to an SMT solver. There are
+//! quadratically many, so this solver creates them lazily:
 //!
 //! 1. Replay a topological order of the known edges, up to the first write that overwrites a value too early.
 //! 2. Decide the order of the two writers, and add the edges of that choice, which repairs the topological order.
 //! 3. If they close a cycle, learn a clause from the choices on it and backjump.
 //!
-//! A replay that reaches the end is a witness, and a cycle that depends on no decision is a refutation. Every step assigns a new
-//! variable or learns a new clause, so the solver terminates. Chronological backtracking retries all unrelated choices made since
-//! a wrong one; clause learning does not.
+//! A replay that reaches the end is a witness, and a cycle that depends on no decision is a refutation. Every step
+//! assigns a new variable or learns a new clause, so the solver terminates. Chronological backtracking retries all
+//! unrelated choices made since a wrong one; clause learning does not.
 //!
-//! The running time depends on the initial order, so two solvers alternate: one starts from the timestamps, and one from the shape of
-//! the graph, because many histories have no meaningful timestamps. They are scheduled by work done, so the result is deterministic.
+//! The running time depends on the initial order, so two solvers alternate: one starts from the timestamps, and one
+//! from the shape of the graph, because many histories have no meaningful timestamps. They are scheduled by work done,
+//! so the result is deterministic.
 
 mod clauses;
 mod dag;
@@ -27,8 +29,8 @@ use crate::budget::{Account, Exhausted, Meter, Pace};
 use clauses::{Clauses, Literal};
 use dag::Dag;
 
-/// Returns an order of all operations that respects the `known` pairs and explains every read, or `None` if there is none. `known`
-/// must put each write before its readers. See [`super::sequence::exists`] for `ends` and `is_exclusive`.
+/// Returns an order of all operations that respects the `known` pairs and explains every read, or `None` if there is
+/// none. `known` must put each write before its readers. See [`super::sequence::exists`] for `ends` and `is_exclusive`.
 ///
 /// # Errors
 /// Returns the limit that was reached.
@@ -73,8 +75,8 @@ pub(super) fn solve(
 const BYTES_PER_EDGE: usize = 24;
 const BYTES_PER_NODE: usize = 64;
 
-/// Returns the edges that need no choice: `known`, and those from each reader of an initial value to the writers of that key.
-/// The latter pass through one extra node for each key, so their number is linear.
+/// Returns the edges that need no choice: `known`, and those from each reader of an initial value to the writers of
+/// that key. The latter pass through one extra node for each key, so their number is linear.
 fn successors(accesses: &Accesses, known: impl Iterator<Item = (u32, u32)>) -> Vec<Vec<u32>> {
     let number = accesses.number();
     let mut successors = vec![Vec::new(); number as usize + accesses.keys];
@@ -158,8 +160,8 @@ impl<'a> Solver<'a> {
         writer - u32::from(self.is_exclusive && self.accesses.is_known(writer))
     }
 
-    /// Continues the replay of the current order. Returns the first two consecutive writers of a key of which the later one comes
-    /// too early, or `None` if the order is a solution.
+    /// Continues the replay of the current order. Returns the first two consecutive writers of a key of which the later
+    /// one comes too early, or `None` if the order is a solution.
     fn replay(&mut self) -> Option<(u32, u32)> {
         while let Some(&node) = self.dag.order.get(self.replayed.len()) {
             let undo = self.overwritten.len();

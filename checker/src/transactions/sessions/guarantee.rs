@@ -7,8 +7,9 @@
 //! - The implications: Viotti and Vukolić, "Consistency in non-transactional distributed storage systems", ACM
 //!   Computing Surveys 2016.
 //!
-//! Every guarantee also requires that each value read was written, and that session order and reads-from have no cycle: visibility is
-//! acyclic in the definitions of Terry et al. and of Viotti and Vukolić. In particular, no process reads its own later write.
+//! Every guarantee also requires that each value read was written, and that session order and reads-from have no cycle:
+//! visibility is acyclic in the definitions of Terry et al. and of Viotti and Vukolić. In particular, no process reads
+//! its own later write.
 //!
 //! A read shows a value but not the replica that served it, so some guarantees are observable only together with
 //! another. Monotonic writes and writes-follow-reads therefore include monotonic reads, and read-your-writes assumes
