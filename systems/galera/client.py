@@ -26,8 +26,9 @@ class MariaDb:
 
     def receive(self):
         head = self.replies.read(4)
-        body = self.replies.read(int.from_bytes(head[:3], "little"))
-        if not body:
+        length = int.from_bytes(head[:3], "little")
+        body = self.replies.read(length)
+        if not body or len(body) < length:
             raise OSError("connection lost")
         if body[0] == 0xFF:
             raise Refused(int.from_bytes(body[1:3], "little"), body[9:].decode())

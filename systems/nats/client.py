@@ -23,8 +23,9 @@ class Nats:
         line = f"HPUB {subject} {reply} {len(headers)} {len(headers) + len(body)}\r\n"
         self.socket.sendall(line.encode() + headers + body + b"\r\n")
         while True:
-            words = self.lines.readline().split()
-            if not words:
+            line = self.lines.readline()
+            words = line.split()
+            if not words or not line.endswith(b"\n"):
                 raise OSError("connection lost")
             if words[0] == b"PING":
                 self.socket.sendall(b"PONG\r\n")
@@ -32,6 +33,8 @@ class Nats:
                 continue
             length = int(words[-1])
             data = self.lines.read(length + 2)[:-2]
+            if len(data) < length:
+                raise OSError("connection lost")
             split = int(words[-2]) if words[0] == b"HMSG" else 0
             if words[1].decode() == reply:
                 return data[:split].decode(), data[split:]
@@ -39,11 +42,16 @@ class Nats:
 class Refused(Exception):
     """The server has refused the request."""
 
+def status_code(headers):
+    """Returns the code in the status line, e.g. `NATS/1.0 404 Message Not Found`, or None."""
+    words = headers.partition("\r\n")[0].split()
+    return words[1] if len(words) > 1 else None
+
 def get(nats, key):
     """The value and its sequence number."""
     if direct:
         headers, body = nats.request(f"$JS.API.DIRECT.GET.KV_labrys.$KV.labrys.{key}")
-        if " 404 " in headers:
+        if status_code(headers) == "404":
             return None, 0
         if "Nats-Sequence" not in headers:
             raise Refused(headers)
@@ -72,7 +80,7 @@ def perform(nats, f, key, value):
     if "seq" in answer and "error" not in answer:
         return {"type": "ok"}
     # Nobody received it, or somebody else was faster. Any other error may come after the write.
-    is_refused = " 503" in status or answer.get("error", {}).get("err_code") == 10071
+    is_refused = status_code(status) == "503" or answer.get("error", {}).get("err_code") == 10071
     return {"type": "fail" if is_refused else "info", "error": str(answer or status)}
 
 def create(replicas):

@@ -1,11 +1,12 @@
 """A client of PostgreSQL for Labrys (docs/clients.md): registers and transactions, one table row for each key."""
-import json, socket, struct, sys
+import json, re, socket, struct, sys
 
 own, primary, port, reads, commit, consistency = sys.argv[1:]
 if commit == "mixed":
     commit = "local" if own == primary else "remote_apply"
-# What PostgreSQL calls REPEATABLE READ is snapshot isolation. Standbys have nothing stricter.
-LEVEL = "SERIALIZABLE" if "serializable" in consistency else "REPEATABLE READ"
+# PostgreSQL's REPEATABLE READ is snapshot isolation. Standbys support nothing stricter.
+LEVELS = {"snapshot-isolation": "REPEATABLE READ", "serializable": "SERIALIZABLE"}
+LEVEL = LEVELS.get(re.sub("^(strong-session|strong|strict)-", "", consistency))
 # Errors after which nothing is committed: a standby got a write, a conflict, a deadlock.
 ROLLED_BACK = ("25006", "40001", "40P01")
 
@@ -34,6 +35,8 @@ class PostgreSql:
                 raise OSError(f"connection lost: {error}")
             kind, length = struct.unpack("!ci", head)
             body = self.replies.read(length - 4)
+            if len(body) < length - 4:
+                raise OSError(f"connection lost: {error}")
             if kind == b"E":
                 fields = {field[:1]: field[1:].decode() for field in body.split(b"\0")}
                 error = Refused(fields[b"C"], fields[b"M"])
@@ -67,8 +70,11 @@ def insert(db, key, rows):
 def perform(db, f, key, value):
     """The answer. From `db.commits` on, an error may come after the commit."""
     if f == "generate":
+        db.commits = True
         return {"type": "ok", "value": int(db.execute("SELECT nextval('ids')"))}
     if f in ("txn", "insert"):
+        if LEVEL is None:
+            raise Refused(f"unsupported isolation level: {consistency}")
         db.execute(f"BEGIN ISOLATION LEVEL {db.level}")
         try:
             if f == "insert":

@@ -290,6 +290,34 @@ mod tests {
     }
 
     #[test]
+    fn isolation_levels_that_a_client_does_not_implement_are_refused() {
+        let resolved = |system: &str, workload: &str, level: &str| {
+            let text = format!("system = '{system}'\nworkload = '{workload}'\nconsistency = '{level}'");
+            let options = TestOptions::parse(&text, Path::new("campaign.toml")).expect(&text);
+            resolve(options, Seed(1)).map(|(config, _)| config.consistency).map_err(|error| error.to_string())
+        };
+        for (system, workload, level) in [
+            ("postgresql", "list-append", "read-committed"),
+            ("postgresql", "rw-register", "repeatable-read"),
+            ("postgresql", "write-skew", "update-serializable"),
+            ("galera", "list-append", "strict-serializable"),
+            ("labrys-store", "bank", "parallel-snapshot-isolation"),
+        ] {
+            let error = resolved(system, workload, level).expect_err(level);
+            let expected = format!("--consistency: the client of `{system}` does not implement `{level}`. Use snapshot-isolation, ");
+            assert!(error.starts_with(&expected), "{error}");
+        }
+        for (system, workload, level, canonical) in [
+            ("postgresql", "list-append", "strong-session-serializable", "strong-session-serializable"),
+            ("labrys-store", "list-append", "si", "snapshot-isolation"),
+            ("galera", "register", "strict-serializable", "strict-serializable"),
+            ("postgresql", "sessions", "causal", "causal"),
+        ] {
+            assert_eq!(resolved(system, workload, level).as_deref(), Ok(canonical));
+        }
+    }
+
+    #[test]
     fn all_faults_are_those_that_work_on_the_system() {
         let nemesis = |text: &str| {
             let options = TestOptions::parse(text, Path::new("campaign.toml")).expect(text);

@@ -103,11 +103,9 @@ impl RegisterProtocol for Redis {
 /// `scriptCall` in `src/script.c` of Redis). After any other error a write may have happened: scripts have errors of their own, and so have other
 /// systems with this protocol.
 fn answer_to(error: &str) -> Result<Answer, String> {
-    const BEFORE_A_CHANGE: [&str; 13] = [
+    const BEFORE_A_CHANGE: [&str; 11] = [
         "BUSY ",
         "CLUSTERDOWN ",
-        "ERR unknown command",
-        "ERR wrong number of arguments",
         "LOADING ",
         "MASTERDOWN ",
         "MISCONF ",
@@ -200,6 +198,7 @@ mod tests {
             (answers("-READONLY You can't write against a read only replica.\r\n"), REFUSED),
             (answers("-LOADING Redis is loading the dataset in memory\r\n"), REFUSED),
             (answers("-ERR the proposal timed out\r\n"), UNKNOWN),
+            (answers("-ERR unknown command in the second step\r\n"), UNKNOWN),
             (answers("hello\r\n"), UNKNOWN),
             (answers("$many\r\n"), UNKNOWN),
             (answers("$99999999\r\n"), UNKNOWN),

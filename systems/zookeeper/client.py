@@ -24,8 +24,9 @@ class Session:
 
     def receive(self):
         head = self.replies.read(4)
-        body = self.replies.read(struct.unpack("!i", head)[0]) if len(head) == 4 else b""
-        if not body:
+        length = struct.unpack("!i", head)[0] if len(head) == 4 else 0
+        body = self.replies.read(length)
+        if not body or len(body) < length:
             raise OSError("connection lost")
         return body
 

@@ -143,6 +143,10 @@ macro_rules! options {
                 if !consistency_was_given && config.workload == sessions::NAME {
                     config.consistency = Guarantee::default().to_string();
                 }
+                if let Some(level) = Level::named(&config.consistency).filter(|_| config.workload != sessions::NAME) {
+                    // Clients know a level only by its canonical name.
+                    config.consistency = level.to_string();
+                }
                 if !key_count_was_given {
                     // The default must not exceed the number of threads.
                     config.key_count = config.key_count.min(config.threads());

@@ -87,8 +87,8 @@ pub struct Description {
     /// The approximate time to elect a new leader, e.g. `2s`. May contain option variables. Fault timing scales with
     /// it.
     pub failover_time: Option<String>,
-    /// The isolation levels, and the guarantees for the `sessions` workload, that a run picks from by default. Clients
-    /// request the level, and the history must satisfy it.
+    /// Isolation levels that the client implements. A transactional run picks one at random unless `--consistency` is given, and refuses
+    /// any other, except session and real-time variants of these. May also list guarantees for the `sessions` workload to pick from.
     #[serde(default)]
     pub consistency: Vec<String>,
     /// Fault families that default runs may use, besides those that every system must tolerate.

@@ -29,6 +29,8 @@ mod watcher;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use labrys_checker::transactions::DataModel;
+use labrys_checker::transactions::consistency::Level;
 use labrys_nemesis::{Family, FaultKind};
 use labrys_testbed::Upload;
 
@@ -134,6 +136,7 @@ impl System {
             );
             return Err(invalid("--workload", problem));
         }
+        self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
         let unsupported = config.fault_kinds()?.into_iter().find(needs_commands);
         if let Some(kind) =
             unsupported.filter(|_| self.description.commands.is_none() && config.commands.0.is_empty())
@@ -154,6 +157,30 @@ impl System {
         }
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
     }
+
+    /// Refuses an isolation level that the description does not list. The client would run another level in its place, and the verdict
+    /// would be about that one.
+    fn check_isolation_level(&self, config: &TestConfig) -> Result<(), String> {
+        let workload = labrys_workloads::entry(&config.workload).map_err(|error| error.to_string())?;
+        let requested = config.consistency_level();
+        let is_checked = DataModel::named(workload.model).is_some();
+        if workload.name == labrys_workloads::sessions::NAME || (!is_checked && requested == Level::default()) {
+            return Ok(());
+        }
+        let listed: Vec<Level> = self.description.consistency.iter().filter_map(|name| Level::named(name)).collect();
+        let is_implemented = |level: &Level| listed.iter().any(|listed| base_level(*listed) == base_level(*level));
+        if listed.is_empty() || is_implemented(&requested) {
+            return Ok(());
+        }
+        let implemented: Vec<&str> = Level::all().filter(is_implemented).map(Level::name).collect();
+        Err(format!("the client of `{}` does not implement `{requested}`. Use {}", self.name, implemented.join(", ")))
+    }
+}
+
+/// Returns the name of `level` without its session or real-time guarantee. Those change what is checked, not what a client requests.
+fn base_level(level: Level) -> &'static str {
+    let name = level.name();
+    ["strong-session-", "strong-", "strict-"].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
 }
 
 /// Returns whether a fault kind needs the description's `commands`.

@@ -82,9 +82,13 @@ impl RegisterProtocol for Etcd {
 /// Whether etcd refuses with this before it proposes anything (`api/v3rpc/rpctypes/error.go` and `server/v3_server.go` of etcd). After any
 /// other error a write may still happen.
 fn is_definite(status: &Status) -> bool {
-    const BEFORE_A_PROPOSAL: [&str; 2] =
-        ["etcdserver: too many requests", "etcdserver: request is too large"];
-    status.code() == Code::InvalidArgument || BEFORE_A_PROPOSAL.contains(&status.message())
+    match status.code() {
+        Code::InvalidArgument => true,
+        // "Database space exceeded" has the same code, and can follow an applied write. etcd's own client also tells them apart by the
+        // exact message.
+        Code::ResourceExhausted => status.message() == "etcdserver: too many requests",
+        _ => false,
+    }
 }
 
 impl Etcd {
@@ -174,6 +178,8 @@ mod tests {
         assert!(is_definite(&Status::resource_exhausted("etcdserver: too many requests")));
         assert!(!is_definite(&Status::unavailable("etcdserver: request timed out")));
         assert!(!is_definite(&Status::unavailable("etcdserver: leader changed")));
+        assert!(!is_definite(&Status::resource_exhausted("etcdserver: mvcc: database space exceeded")));
+        assert!(!is_definite(&Status::unknown("etcdserver: too many requests")));
         assert!(!is_definite(&Status::deadline_exceeded("no answer")));
     }
 
