@@ -1,3 +1,4 @@
-//! Does nothing but run again when any file of the package changes, so that Cargo notices new systems and bugs, which are only files.
+//! Empty on purpose: with a build script, Cargo rebuilds when any file in the package changes, which picks up new systems and
+//! bugs.
 
 fn main() {}

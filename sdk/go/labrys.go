@@ -1,4 +1,4 @@
-// Package labrys records the operations of a test for `labrys check`. docs/recording.md explains it.
+// Package labrys records the operations of a test for `labrys check`. See docs/recording.md.
 package labrys
 
 import (
@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// History is a history in a file. Each event is written at once, so a crash loses none.
+// History records operations to a file. Events are written unbuffered, so a process crash loses none.
 type History struct {
-	mutex     sync.Mutex // The order of the lines is the order of the events.
+	mutex     sync.Mutex // Keeps lines in event order.
 	file      *os.File
 	start     time.Time
-	free      []int // Processes without an open operation.
+	free      []int // Idle process IDs.
 	processes int
 }
 
-// Create begins a history in a new file.
+// Create starts a history in a new file.
 func Create(path string) (*History, error) {
 	file, err := os.Create(path)
 	if err != nil {
@@ -27,7 +27,7 @@ func Create(path string) (*History, error) {
 	return &History{file: file, start: time.Now()}, nil
 }
 
-// Operation is an operation that has begun. Only its first completion counts, so `defer op.Unknown()` is safe.
+// Operation is an in-flight operation. Only its first completion is recorded, so `defer op.Unknown()` is safe.
 type Operation struct {
 	history *History
 	event   event
@@ -43,8 +43,8 @@ type event struct {
 	Value   any    `json:"value"`
 }
 
-// Begin records the invocation of f. The key is nil if there is only one object, the value if there is no argument. Begin and
-// the completions panic if they cannot write the event, because the verdict on an incomplete history may be wrong.
+// Begin records the invocation of f. Pass a nil key if there is only one object, and a nil value if there is no argument. Begin
+// and the completion methods panic if the event cannot be written, because an incomplete history can get a wrong verdict.
 func (history *History) Begin(f string, key, value any) *Operation {
 	history.mutex.Lock()
 	defer history.mutex.Unlock()
@@ -58,13 +58,13 @@ func (history *History) Begin(f string, key, value any) *Operation {
 	return op
 }
 
-// Ok records that the operation happened, with its result.
+// Ok records that the operation succeeded with the given result.
 func (op *Operation) Ok(result any) { op.complete("ok", result) }
 
-// Fail promises that the operation did not happen, and never will.
+// Fail records that the operation did not take effect and never will.
 func (op *Operation) Fail() { op.complete("fail", nil) }
 
-// Unknown records that the operation may have happened, or may still happen, e.g. after a timeout.
+// Unknown records that the operation may have taken effect or may do so later, e.g. after a timeout.
 func (op *Operation) Unknown() { op.complete("info", nil) }
 
 func (op *Operation) complete(kind string, value any) {
@@ -75,12 +75,12 @@ func (op *Operation) complete(kind string, value any) {
 	}
 	op.isDone = true
 	op.record(kind, value)
-	if kind != "info" { // Otherwise it may still happen.
+	if kind != "info" { // An operation with an unknown outcome keeps its process forever.
 		op.history.free = append(op.history.free, op.event.Process)
 	}
 }
 
-// JSON has no bytes: they would become Base64, and differ from the same text in a string.
+// JSON has no byte strings: they would be Base64-encoded and no longer equal the same text as a string.
 func hasBytes(value any) bool {
 	switch value := value.(type) {
 	case []byte, [][]byte:

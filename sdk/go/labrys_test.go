@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A register behind a network that loses messages. If it is stale, no read sees a write.
+// A register behind a lossy network. If it is stale, reads never see writes.
 type register struct {
 	mutex   sync.Mutex
 	value   any
@@ -45,7 +45,7 @@ func write(history *History, register *register, value int) {
 	}
 }
 
-// Four clients write and read.
+// Runs four concurrent clients.
 func use(history *History, register *register) {
 	var clients sync.WaitGroup
 	for first := 0; first < 40; first += 10 {

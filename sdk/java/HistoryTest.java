@@ -5,7 +5,7 @@ import labrys.History;
 
 /** Records correct and broken registers. `labrys` must be in `PATH`. */
 public final class HistoryTest {
-    /** A register behind a network that loses messages. If it is stale, no read sees a write. */
+    /** A register behind a lossy network. If it is stale, reads never see writes. */
     static final class Register {
         final boolean isStale;
         volatile Integer value;

@@ -1,12 +1,12 @@
-// Records the operations of a test for `labrys check`. docs/recording.md explains it.
+// Records the operations of a test for `labrys check`. See docs/recording.md.
 "use strict";
 
 const fs = require("node:fs");
 
-// A history in a new file. Each event is written at once, so a crash loses none.
+// Records operations to a new file. Events are written unbuffered, so a process crash loses none.
 class History {
   #path;
-  #free = []; // Processes without an open operation.
+  #free = []; // Idle process IDs.
   #processes = 0;
 
   constructor(path) {
@@ -14,13 +14,13 @@ class History {
     this.#path = fs.realpathSync(path);
   }
 
-  // Runs `body` as one operation, with the argument `value`, and returns what `body` returns. If it throws, the outcome is unknown.
-  // `body` gets the operation: `op.value` is the argument until you set it to the result.
+  // Runs `body` as one operation with the argument `value`, and returns its result. If `body` throws, the outcome is unknown.
+  // `body` receives the operation: set `op.value` to record a result other than the argument.
   async operation(f, { key, value }, body) {
     const op = new Operation(value);
     const process = this.#free.pop() ?? this.#processes++;
     const record = (kind) => {
-      const value = kind === "fail" ? null : op.value; // With its value, a failed cas would say that it found another one.
+      const value = kind === "fail" ? null : op.value; // With its value, a failed cas would be read as a mismatch.
       const event = { time_ns: Math.round(performance.now() * 1e6), process, kind, f, key, value };
       fs.appendFileSync(this.#path, JSON.stringify(event, checked) + "\n");
     };
@@ -32,7 +32,7 @@ class History {
       throw error;
     } finally {
       record(op.outcome);
-      if (op.outcome !== "info") this.#free.push(process); // Otherwise it may still happen.
+      if (op.outcome !== "info") this.#free.push(process); // An operation with an unknown outcome keeps its process forever.
     }
   }
 }
@@ -60,12 +60,12 @@ class Operation {
     this.value = value;
   }
 
-  // Promises that the operation did not happen, and never will.
+  // Records that the operation did not take effect and never will.
   fail() {
     this.outcome = "fail";
   }
 
-  // Says that the operation may have happened, or may still happen, e.g. after a timeout.
+  // Records that the operation may have taken effect or may do so later, e.g. after a timeout.
   unknown() {
     this.outcome = "info";
   }

@@ -10,7 +10,7 @@ const { test } = require("node:test");
 const { setImmediate } = require("node:timers/promises");
 const { History } = require("./labrys.cjs");
 
-// A register behind a network that loses messages. If it is stale, no read sees a write.
+// A register behind a lossy network. If it is stale, reads never see writes.
 class Register {
   constructor(isStale) {
     this.isStale = isStale;
@@ -73,7 +73,7 @@ test("values that JSON would change are refused", async () => {
   }
 });
 
-test("a failed cas says nothing of the value", () =>
+test("a failed cas is not an observation", () =>
   expect(0, async (history) => {
     await history.operation("write", { key: "x", value: 1 }, () => {});
     await history.operation("cas", { key: "x", value: [1, 2] }, (op) => op.fail());

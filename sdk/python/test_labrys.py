@@ -12,7 +12,7 @@ THREADS = 4
 
 
 class Register:
-    """A register behind a network that loses messages. If it is stale, no read sees a write."""
+    """A register behind a lossy network. If it is stale, reads never see writes."""
 
     def __init__(self, is_stale):
         self.value, self.is_stale = None, is_stale
@@ -74,7 +74,7 @@ class Recorded(unittest.TestCase):
             op.value = 1
         self.assert_exit_code(1)
 
-    def test_a_failed_cas_says_nothing_of_the_value(self):
+    def test_a_failed_cas_is_not_an_observation(self):
         with self.history.operation("write", "x", 1):
             pass
         with self.history.operation("cas", "x", [1, 2]) as op:

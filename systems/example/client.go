@@ -1,4 +1,4 @@
-// The smallest complete client in Go: docs/clients.md explains it. Build it with `go build -o client client.go`.
+// A minimal client in Go; see docs/clients.md. Build it with `go build -o client client.go`.
 package main
 
 import (
@@ -26,7 +26,7 @@ func main() {
 		}
 		client := http.Client{Timeout: op.Timeout * time.Millisecond}
 		request, _ := http.NewRequest(method, "http://"+os.Args[1]+"/"+string(op.Key), bytes.NewReader(body))
-		answer := map[string]any{"type": "info"} // It may have happened.
+		answer := map[string]any{"type": "info"} // Unknown outcome, unless shown otherwise below.
 		response, err := client.Do(request)
 		var found []byte
 		if err == nil {
@@ -36,7 +36,7 @@ func main() {
 		if err != nil {
 			answer["error"] = err.Error()
 			if op.F == "read" || errors.Is(err, syscall.ECONNREFUSED) {
-				answer["type"] = "fail" // It has not happened, and never will.
+				answer["type"] = "fail" // A read has no effect, and a refused connection sent nothing.
 			}
 		} else if response.StatusCode == 409 {
 			answer = map[string]any{"type": "fail", "error": "precondition-failed"}

@@ -1,4 +1,4 @@
-// The smallest complete client in JavaScript (Node 18 or newer): docs/clients.md explains it.
+// A minimal client in JavaScript (Node 18 or newer); see docs/clients.md.
 const readline = require("node:readline");
 
 const address = process.argv[2];

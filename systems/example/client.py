@@ -1,4 +1,4 @@
-"""The smallest complete client in Python: docs/clients.md explains it."""
+"""A minimal client in Python; see docs/clients.md."""
 import json, sys
 from http.client import HTTPConnection, HTTPException
 
@@ -24,7 +24,7 @@ for line in sys.stdin:
         else:
             answer = {"type": "ok", "value": json.loads(body)} if read else {"type": "ok"}
     except (OSError, ValueError, HTTPException) as error:
-        # What was never sent has not happened. What was sent may have happened, unless it was a read.
+        # An unsent operation or a read definitely had no effect. A write that was sent may have.
         answer = {"type": "info" if sent and op["f"] != "read" else "fail", "error": repr(error)}
         server = None
     print(json.dumps({"id": op["id"], **answer}), flush=True)

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The smallest complete client in a shell, with curl and jq: docs/clients.md explains it.
+# A minimal shell client, using curl and jq; see docs/clients.md.
 while read -r op; do
   f=$(jq -r .f <<< "$op") url="http://$1/$(jq -r .key <<< "$op")"
   timeout=$(jq '.timeout_ms / 1000' <<< "$op")

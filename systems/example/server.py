@@ -1,4 +1,4 @@
-"""One node that keeps integers by name, over HTTP: what the example clients talk to. It does not replicate anything."""
+"""A single-node HTTP key-value store for the example clients, without replication."""
 import json, os, sys, threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -28,7 +28,7 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(200, value)
 
     def do_PUT(self):
-        """The body is the new value, or [expected, new]: then the answer is 409 if the key has another value."""
+        """The body is the new value, or [expected, new] for a compare-and-set, which returns 409 on a mismatch."""
         value = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         with lock:
             if isinstance(value, list):

@@ -1,23 +1,22 @@
-"""A client of MariaDB Galera Cluster for Labrys (docs/clients.md): registers and transactions, one table row for each key."""
+"""Labrys client for MariaDB Galera Cluster (docs/clients.md): registers and transactions, one table row for each key."""
 import json, socket, struct, sys
 
 address, port = sys.argv[1], int(sys.argv[2])
-# Errors after which nothing is committed: the record has changed, the node is not ready, too long a wait for a lock, a deadlock or a conflict
-# with another node.
+# Errors that imply a rollback: record changed, node not ready, lock wait timeout, and deadlock or certification conflict.
 NOT_READY = 1047
 ROLLED_BACK = (1020, NOT_READY, 1205, 1213)
 
 class Refused(Exception):
-    """The server has answered with this error."""
+    """An error returned by the server."""
 
 class MariaDb:
-    """As much of MariaDB's protocol as one statement at a time needs."""
+    """A minimal implementation of the MariaDB protocol: one statement at a time."""
     def __init__(self, timeout):
         self.socket = socket.create_connection((address, port), 0.5)
         self.socket.settimeout(timeout)
         self.replies = self.socket.makefile("rb")
         self.receive()
-        # Protocol 4.1 without a password. An update counts the rows that it has found, also those that had the new value already.
+        # Protocol 4.1, no password, CLIENT_FOUND_ROWS: an update counts matched rows even if their value is unchanged.
         self.send(1, struct.pack("<IIB23x", 0x8202, 1 << 24, 45) + b"root\0\0")
         self.receive()
 
@@ -35,14 +34,14 @@ class MariaDb:
         return body
 
     def execute(self, statement):
-        """The first column of a query's last row, or the number of rows that were changed."""
+        """Returns the first column of a query's last row, or the number of rows that were changed."""
         self.send(0, b"\x03" + statement.encode())
         head = self.receive()
         if head[0] == 0:
             return head[1]
         row, ends = None, 0
         while ends < 2:
-            # The columns have an end, and so have the rows.
+            # One EOF packet ends the column definitions, and a second ends the rows.
             body = self.receive()
             if body[0] == 0xFE and len(body) < 9:
                 ends += 1
@@ -51,7 +50,7 @@ class MariaDb:
         return row
 
 def step(db, action, key, value):
-    """What a read returns, or the value that was written. Lists are texts that begin with a comma: `,5,6`."""
+    """Runs one step and returns the value read or written. Lists are stored with leading commas: `,5,6`."""
     if action == "r":
         found = db.execute(f"SELECT value FROM test.registers WHERE id = {key}")
         return found and json.loads(f"[{found[1:]}]" if found[0] == "," else found)
@@ -60,7 +59,7 @@ def step(db, action, key, value):
     return value
 
 def perform(db, f, key, value):
-    """The answer. From `db.commits` on, an error may come after the commit."""
+    """Returns the completion. Once `db.commits` is set, an error may follow a successful commit."""
     if f == "txn":
         db.execute("BEGIN")
         try:
@@ -88,7 +87,7 @@ for line in sys.stdin:
     except (OSError, Refused) as error:
         is_unknown = db and db.commits and error.args[0] not in ROLLED_BACK
         answer = {"type": "info" if is_unknown else "fail", "error": str(error)}
-        # When the connection ends, the server rolls back what was not committed. A node that is not ready may refuse a `ROLLBACK`,
-        # too, and then the next `BEGIN` would commit what this transaction has written.
+        # Closing the connection rolls back the open transaction. A node that is not ready may reject the `ROLLBACK` too, and the
+        # next `BEGIN` would then implicitly commit this transaction's writes.
         db = None if isinstance(error, OSError) or error.args[0] == NOT_READY else db
     print(json.dumps(answer), flush=True)

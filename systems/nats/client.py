@@ -1,10 +1,10 @@
-"""A client of the key-value store of NATS JetStream for Labrys (docs/clients.md). With a number of replicas it creates the bucket."""
+"""Labrys client for the NATS JetStream key-value store (docs/clients.md). Given a replica count, creates the bucket instead."""
 import base64, json, os, socket, sys, time
 
 address, port, direct = sys.argv[1], int(sys.argv[2]), sys.argv[3] == "true"
 
 class Nats:
-    """As much of the protocol of NATS clients as one request at a time needs."""
+    """A minimal implementation of the NATS client protocol: one request at a time."""
     def __init__(self, timeout):
         self.socket = socket.create_connection((address, port), 0.5)
         self.socket.settimeout(timeout)
@@ -16,7 +16,7 @@ class Nats:
         self.socket.sendall(f"CONNECT {json.dumps(options)}\r\nSUB {self.inbox}.* 1\r\n".encode())
 
     def request(self, subject, body=b"", headers=""):
-        """The headers and the body of the reply to this request."""
+        """Sends a request and returns the headers and the body of its reply."""
         self.count += 1
         reply = f"{self.inbox}.{self.count}"
         headers = f"NATS/1.0\r\n{headers}\r\n".encode()
@@ -40,7 +40,7 @@ class Nats:
                 return data[:split].decode(), data[split:]
 
 class Refused(Exception):
-    """The server has refused the request."""
+    """The server rejected the request."""
 
 def status_code(headers):
     """Returns the code in the status line, e.g. `NATS/1.0 404 Message Not Found`, or None."""
@@ -48,7 +48,7 @@ def status_code(headers):
     return words[1] if len(words) > 1 else None
 
 def get(nats, key):
-    """The value and its sequence number."""
+    """Returns the value and its sequence number."""
     if direct:
         headers, body = nats.request(f"$JS.API.DIRECT.GET.KV_labrys.$KV.labrys.{key}")
         if status_code(headers) == "404":
@@ -60,7 +60,7 @@ def get(nats, key):
     found = json.loads(body or b'{"error": "no responders"}')
     if "message" in found:
         return int(base64.b64decode(found["message"]["data"])), found["message"]["seq"]
-    # No message, or not even the bucket: with it all its keys are gone.
+    # Message not found, or stream not found: a lost bucket has lost all its keys.
     if isinstance(found["error"], dict) and found["error"].get("err_code") in (10037, 10059):
         return None, 0
     raise Refused(found)
@@ -72,19 +72,19 @@ def perform(nats, f, key, value):
     if f == "cas":
         found, sequence = get(nats, key)
         if found != value[0]:
-            # A direct read may be stale, so it proves nothing about the present value.
+            # A direct read may be stale, so a mismatch proves nothing about the current value.
             return {"type": "fail", "error": "another value" if direct else "precondition-failed"}
         headers, value = f"Nats-Expected-Last-Subject-Sequence: {sequence}\r\n", value[1]
     status, body = nats.request(f"$KV.labrys.{key}", str(value).encode(), headers)
     answer = json.loads(body) if body else {}
     if "seq" in answer and "error" not in answer:
         return {"type": "ok"}
-    # Nobody received it, or somebody else was faster. Any other error may come after the write.
+    # No responders, or wrong last sequence. Any other error may follow a successful write.
     is_refused = status_code(status) == "503" or answer.get("error", {}).get("err_code") == 10071
     return {"type": "fail" if is_refused else "info", "error": str(answer or status)}
 
 def create(replicas):
-    """Tries until the servers have elected a leader."""
+    """Creates the bucket, retrying until the servers have elected a leader."""
     bucket = {
         "name": "KV_labrys", "subjects": ["$KV.labrys.>"], "num_replicas": replicas, "max_msgs_per_subject": 1,
         "discard": "new", "allow_direct": direct, "allow_rollup_hdrs": True, "deny_delete": True,

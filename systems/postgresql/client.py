@@ -1,4 +1,4 @@
-"""A client of PostgreSQL for Labrys (docs/clients.md): registers and transactions, one table row for each key."""
+"""Labrys client for PostgreSQL (docs/clients.md): registers and transactions, one table row for each key."""
 import json, re, socket, struct, sys
 
 own, primary, port, reads, commit, consistency = sys.argv[1:]
@@ -7,14 +7,14 @@ if commit == "mixed":
 # PostgreSQL's REPEATABLE READ is snapshot isolation. Standbys support nothing stricter.
 LEVELS = {"snapshot-isolation": "REPEATABLE READ", "serializable": "SERIALIZABLE"}
 LEVEL = LEVELS.get(re.sub("^(strong-session|strong|strict)-", "", consistency))
-# Errors after which nothing is committed: a standby got a write, a conflict, a deadlock.
+# SQLSTATEs that imply a rollback: write on a standby, serialization failure, deadlock.
 ROLLED_BACK = ("25006", "40001", "40P01")
 
 class Refused(Exception):
-    """The server has answered with this error."""
+    """An error returned by the server, or a rejection by this client."""
 
 class PostgreSql:
-    """As much of PostgreSQL's protocol as one statement at a time needs."""
+    """A minimal implementation of the PostgreSQL protocol: one statement at a time."""
     def __init__(self, address, timeout):
         self.socket = socket.create_connection((address, int(port)), 0.5)
         self.socket.settimeout(timeout)
@@ -26,7 +26,7 @@ class PostgreSql:
         return self.call(b"Q", statement.encode() + b"\0")
 
     def call(self, kind, body):
-        """The first column of a query's last row, or the number of rows that were changed."""
+        """Returns the first column of a query's last row, or the number of rows that were changed."""
         self.socket.sendall(kind + struct.pack("!i", len(body) + 4) + body)
         result, error = None, None
         while True:
@@ -50,7 +50,7 @@ class PostgreSql:
                 return result
 
 def step(db, action, key, value):
-    """What a read returns, or the value that was written. Lists are texts that begin with a comma: `,5,6`."""
+    """Runs one step and returns the value read or written. Lists are stored with leading commas: `,5,6`."""
     if action == "r":
         found = db.execute(f"SELECT value FROM registers WHERE key = {key}")
         return found and json.loads(f"[{found[1:]}]" if found[0] == "," else found)
@@ -59,7 +59,7 @@ def step(db, action, key, value):
     return value
 
 def insert(db, key, rows):
-    """Inserts a row if there is none. Each key has a range of the table, for eight rows."""
+    """Inserts a row if there is none. Each key owns a range of eight rows."""
     first = 8 * key
     if db.execute(f"SELECT key FROM registers WHERE key BETWEEN {first} AND {first + 7}"):
         raise Refused("not-empty")
@@ -68,7 +68,7 @@ def insert(db, key, rows):
     return rows
 
 def perform(db, f, key, value):
-    """The answer. From `db.commits` on, an error may come after the commit."""
+    """Returns the completion. Once `db.commits` is set, an error may follow a successful commit."""
     if f == "generate":
         db.commits = True
         return {"type": "ok", "value": int(db.execute("SELECT nextval('ids')"))}
@@ -109,6 +109,6 @@ for line in sys.stdin:
     except (OSError, Refused) as error:
         is_unknown = db and db.commits and error.args[0] not in ROLLED_BACK
         answer = {"type": "info" if is_unknown else "fail", "error": str(error)}
-        # When the connection ends, the server rolls back what was not committed.
+        # Closing the connection rolls back the open transaction.
         connections[address] = None if isinstance(error, OSError) else db
     print(json.dumps(answer), flush=True)

@@ -1,11 +1,11 @@
-# Makes the data directory of a node: a new database on the first one, a copy of it on the others.
+# Creates a node's data directory: a new database on the first node, a base backup of it on the others.
 number=$1 first=$2 port=$3 data=$4
 set -e
 chmod 700 "$data"
 if [ "$number" = 1 ]; then
   initdb --auth=trust --username=postgres --no-sync -D "$data" > /dev/null
   printf '%s\n' 'host all all 0.0.0.0/0 trust' 'host replication all 0.0.0.0/0 trust' >> "$data/pg_hba.conf"
-  # Clients choose whether their commits wait for a standby. They do not wait for a second until a deadlock is found.
+  # Clients choose whether their commits wait for a standby. Detect deadlocks sooner than the default of one second.
   printf '%s\n' 'synchronous_commit = local' "synchronous_standby_names = '*'" 'deadlock_timeout = 50ms' \
     'max_connections = 300' 'max_wal_senders = 100' 'dynamic_shared_memory_type = mmap' >> "$data/postgresql.conf"
 else

@@ -1,4 +1,4 @@
-//! [`Bug`]: a published bug of a system, with the test that shows it. `SYSTEM/bugs/NAME.toml` has one.
+//! Published bugs of the built-in systems, each with a test that reproduces it. Defined in `SYSTEM/bugs/NAME.toml`.
 
 use std::path::Path;
 
@@ -6,18 +6,18 @@ use include_dir::File;
 use labrys_harness::config::{ConfigError, TestOptions, invalid};
 use serde::Deserialize;
 
-/// A published bug, or something that a system does not promise and that surprises.
+/// A published bug, or a surprising behavior that a system permits.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Bug {
     /// The name of the system.
     pub system: String,
-    /// Its own name.
+    /// The name of the bug, as given to `--bug`.
     pub name: String,
-    /// What a client sees.
+    /// The symptom that clients observe.
     pub summary: String,
-    /// Where it is described.
+    /// URL of the report.
     pub report: String,
-    /// What is different in the control.
+    /// How the control differs from the test.
     pub control_is: String,
     test: TestOptions,
     control: TestOptions,
@@ -25,18 +25,18 @@ pub struct Bug {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct Written {
+struct BugFile {
     summary: String,
     report: String,
     control_is: String,
-    /// The test that shows it.
+    /// The test that reproduces the bug.
     test: TestOptions,
-    /// What is different in a test that must be valid.
+    /// Overrides that turn the test into the control, which must be valid.
     control: TestOptions,
 }
 
 impl Bug {
-    /// The test that shows it, or the control, which must be valid.
+    /// Returns the options of the reproducing test, or of the control, which must be valid.
     pub fn options(&self, is_control: bool) -> TestOptions {
         let system = TestOptions { system: Some(self.system.clone()), ..TestOptions::default() };
         let test = self.test.clone().or(system);
@@ -46,15 +46,15 @@ impl Bug {
     fn read(system: &str, file: &File<'_>) -> Result<Bug, ConfigError> {
         let path = Path::new("systems").join(file.path());
         let text = file.contents_utf8().unwrap_or_default();
-        let written: Written = toml::from_str(text)
+        let parsed: BugFile = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path: path.clone(), source: Box::new(source) })?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let Written { summary, report, control_is, test, control } = written;
+        let BugFile { summary, report, control_is, test, control } = parsed;
         Ok(Bug { system: system.to_owned(), name, summary, report, control_is, test, control })
     }
 }
 
-/// The published bugs of a built-in system, in order of their names.
+/// Returns the published bugs of a built-in system, sorted by name.
 pub fn of(system: &str) -> Result<Vec<Bug>, ConfigError> {
     let plain = system.split('@').next().unwrap_or_default();
     let directory = super::DIRECTORIES.get_dir(Path::new(plain).join("bugs"));
@@ -67,7 +67,7 @@ pub fn of(system: &str) -> Result<Vec<Bug>, ConfigError> {
     Ok(bugs)
 }
 
-/// The published bug of a system with this name.
+/// Looks up a system's published bug by name.
 pub fn find(system: &str, name: &str) -> Result<Bug, ConfigError> {
     let bugs = of(system)?;
     let known: Vec<String> = bugs.iter().map(|bug| bug.name.clone()).collect();
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_bug_and_its_control_are_tests_that_make_sense() {
+    fn every_bug_and_its_control_resolve() {
         let mut count = 0;
         for system in crate::names() {
             for bug in of(system).unwrap_or_else(|error| panic!("{error}")) {

@@ -1,4 +1,4 @@
-//! HTTP, version 1.1: clients of registers whose requests are templates.
+//! Register client for HTTP/1.1 APIs, driven by request templates.
 //!
 //! | f | `ok` with | `fail` with `precondition-failed` if |
 //! | --- | --- | --- |
@@ -6,7 +6,7 @@
 //! | `write` | the argument | never |
 //! | `cas` | the argument | the status says so |
 //!
-//! Which statuses are `ok`, `fail` and `info`: `usual_meaning`, and the settings.
+//! `default_meaning` maps statuses to outcomes; the `statuses` setting overrides it.
 
 use std::collections::BTreeMap;
 
@@ -22,54 +22,54 @@ use labrys_history::Value;
 use labrys_workloads::register::RegisterOp;
 use serde::Deserialize;
 
-use crate::registers::{Answer, LONGEST_ANSWER, RegisterProtocol, decode, tcp};
+use crate::registers::{Response, MAX_REPLY_BYTES, RegisterProtocol, decode, tcp};
 
 pub const NAME: &str = "http";
 
-/// How many bytes of a refusal are in the history.
-const SHOWN: usize = 200;
+/// Maximum length of a response body quoted in an error.
+const MAX_QUOTED_BYTES: usize = 200;
 
-/// The settings of clients. A request is `METHOD PATH BODY`.
+/// Client settings. A request template is `METHOD PATH BODY`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Http {
     read: String,
     write: String,
-    /// Without it, runs have no compare-and-sets.
+    /// If unset, runs contain no compare-and-set.
     cas: Option<String>,
-    /// Where the value is in the JSON that a read returns, e.g. `/node/value` (RFC 6901). Empty: the whole body.
+    /// JSON pointer (RFC 6901) to the value in a read's response, e.g. `/node/value`. Empty means the whole body.
     #[serde(default)]
     value: String,
     #[serde(default)]
     headers: BTreeMap<String, String>,
-    /// Statuses with another meaning than the usual one.
+    /// Overrides of [`default_meaning`].
     #[serde(default)]
     statuses: BTreeMap<String, Meaning>,
 }
 
-/// What a status says about the operation.
+/// The meaning of an HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Meaning {
-    /// It was carried out.
+    /// The operation succeeded.
     Ok,
-    /// The key does not exist: the result of a read, a refusal of anything else.
+    /// The key does not exist. A read returns nil; other operations are rejected.
     Missing,
-    /// The key has another value: the result of a compare-and-set, a refusal of anything else.
+    /// The key has a different value. A mismatch for compare-and-set; other operations are rejected.
     PreconditionFailed,
-    /// The node in the header `Location` accepts it.
+    /// The request should be sent to the node in the `Location` header.
     Redirect,
-    /// It was refused before anything was done.
+    /// The operation was rejected without effect.
     Fail,
-    /// It may have been carried out.
+    /// The outcome is unknown.
     Info,
 }
 
-/// What a status means by RFC 9110.
-fn usual_meaning(status: StatusCode) -> Meaning {
+/// Returns the meaning of `status` according to RFC 9110.
+fn default_meaning(status: StatusCode) -> Meaning {
     match status.as_u16() {
-        // Accepted, but not carried out yet; carried out, and another page shows the result; and a time-out, which many servers also report while
-        // they work.
+        // 202 is accepted but not yet executed. 302 and 303 can follow a successful request. Many servers send 408 while they are
+        // still working.
         202 | 302 | 303 | 408 => Meaning::Info,
         200..=299 => Meaning::Ok,
         301 | 307 | 308 => Meaning::Redirect,
@@ -91,7 +91,7 @@ impl RegisterProtocol for Http {
 
     fn check(&self) -> Result<(), String> {
         if let Some(wrong) = self.statuses.keys().find(|status| status.parse::<StatusCode>().is_err()) {
-            return Err(format!("`{wrong}` in `statuses` is not a status of HTTP"));
+            return Err(format!("`{wrong}` in `statuses` is not an HTTP status"));
         }
         let sample = || Value::Int(0);
         let cas = RegisterOp::CompareAndSet { expected: sample(), new: sample() };
@@ -107,7 +107,7 @@ impl RegisterProtocol for Http {
         let stream = TokioIo::new(tcp(address).await?);
         let opened = handshake::<_, Full<Bytes>>(stream).await;
         let (requests, connection) = opened.map_err(|error| error.to_string())?;
-        // It ends when `requests` is dropped, or when the node closes it. A request that it interrupts returns the error.
+        // The task ends when `requests` is dropped or the node closes the connection. Its error reaches the interrupted request.
         tokio::spawn(connection);
         Ok(Connection { address: address.to_owned(), requests })
     }
@@ -121,19 +121,19 @@ impl RegisterProtocol for Http {
         connection: &mut Connection,
         key: &str,
         op: &RegisterOp,
-    ) -> Result<Answer, String> {
+    ) -> Result<Response, String> {
         let Some(request) = self.request(&connection.address, key, op)? else {
-            return Ok(Answer::Unsupported);
+            return Ok(Response::Unsupported);
         };
         let response = connection.requests.send_request(request).await.map_err(|error| error.to_string())?;
         let (head, body) = response.into_parts();
-        let body = Limited::new(body, LONGEST_ANSWER).collect().await.map_err(|error| error.to_string())?;
+        let body = Limited::new(body, MAX_REPLY_BYTES).collect().await.map_err(|error| error.to_string())?;
         self.answer(op, head.status, &head.headers, &body.to_bytes())
     }
 }
 
 impl Http {
-    /// The request for an operation. `None` if there is no template for it.
+    /// Builds the request for `op`, or returns `None` if it has no template.
     fn request(
         &self,
         host: &str,
@@ -159,28 +159,28 @@ impl Http {
         })
     }
 
-    /// What a response says about the operation.
+    /// Interprets an HTTP response.
     fn answer(
         &self,
         op: &RegisterOp,
         status: StatusCode,
         headers: &HeaderMap,
         body: &[u8],
-    ) -> Result<Answer, String> {
-        let meaning = self.statuses.get(status.as_str()).copied().unwrap_or_else(|| usual_meaning(status));
-        let detail = format!("{status}: {}", String::from_utf8_lossy(&body[..body.len().min(SHOWN)]).trim());
+    ) -> Result<Response, String> {
+        let meaning = self.statuses.get(status.as_str()).copied().unwrap_or_else(|| default_meaning(status));
+        let detail = format!("{status}: {}", String::from_utf8_lossy(&body[..body.len().min(MAX_QUOTED_BYTES)]).trim());
         match (meaning, op) {
-            (Meaning::Ok, RegisterOp::Read) if body.is_empty() && !has_end(status, headers) => Err(format!(
-                "{status} without a body and without `Content-Length`: the body may be lost with the connection"
+            (Meaning::Ok, RegisterOp::Read) if body.is_empty() && !is_delimited(status, headers) => Err(format!(
+                "{status} without a body and without `Content-Length`: the connection may have been cut"
             )),
-            (Meaning::Ok, RegisterOp::Read) => self.value_in(body).map(Answer::Done),
-            (Meaning::Ok, _) | (Meaning::Missing, RegisterOp::Read) => Ok(Answer::Done(Value::Nil)),
-            (Meaning::PreconditionFailed, RegisterOp::CompareAndSet { .. }) => Ok(Answer::OtherValue),
+            (Meaning::Ok, RegisterOp::Read) => self.value_in(body).map(Response::Done),
+            (Meaning::Ok, _) | (Meaning::Missing, RegisterOp::Read) => Ok(Response::Done(Value::Nil)),
+            (Meaning::PreconditionFailed, RegisterOp::CompareAndSet { .. }) => Ok(Response::Mismatch),
             (Meaning::Redirect, _) => {
-                Ok(location(headers).map_or(Answer::Refused(detail), Answer::Redirected))
+                Ok(location(headers).map_or(Response::Refused(detail), Response::Redirected))
             }
             (Meaning::Missing | Meaning::PreconditionFailed | Meaning::Fail, _) => {
-                Ok(Answer::Refused(detail))
+                Ok(Response::Refused(detail))
             }
             (Meaning::Info, _) => Err(detail),
         }
@@ -199,14 +199,14 @@ impl Http {
     }
 }
 
-/// Whether the response says where its body ends. Otherwise it ends with the connection, whatever the reason for that.
-fn has_end(status: StatusCode, headers: &HeaderMap) -> bool {
+/// Returns whether the body is explicitly delimited. Otherwise it ends with the connection, and truncation cannot be detected.
+fn is_delimited(status: StatusCode, headers: &HeaderMap) -> bool {
     status == StatusCode::NO_CONTENT
         || headers.contains_key(CONTENT_LENGTH)
         || headers.contains_key(TRANSFER_ENCODING)
 }
 
-/// The address of the node that a redirection names.
+/// Returns the address in the `Location` header.
 fn location(headers: &HeaderMap) -> Option<String> {
     let uri: Uri = headers.get(LOCATION)?.to_str().ok()?.parse().ok()?;
     Some(format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(80)))
@@ -216,7 +216,7 @@ fn location(headers: &HeaderMap) -> Option<String> {
 mod tests {
     use super::*;
     use crate::loopback::{
-        REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_begin, ends, node, nowhere, outcomes,
+        REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_prefixes, ends, node, unused_address, outcomes,
         outcomes_at,
     };
 
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_answer_has_the_completion_that_the_documentation_says() {
+    async fn replies_map_to_the_documented_outcomes() {
         for (reaction, expected) in [
             (response("200 OK", "7\n"), ["ok 7", "ok 1", "ok [1 2]"]),
             (response("204 No Content", ""), ["ok nil", "ok 1", "ok [1 2]"]),
@@ -249,13 +249,13 @@ mod tests {
             (ends(""), UNKNOWN),
             (answers(""), TIMED_OUT),
         ] {
-            assert_begin(&outcomes::<Http>(SETTINGS, &[reaction]).await, expected);
+            assert_prefixes(&outcomes::<Http>(SETTINGS, &[reaction]).await, expected);
         }
-        assert_begin(&outcomes_at::<Http>(SETTINGS, &nowhere().await).await, UNSENT);
+        assert_prefixes(&outcomes_at::<Http>(SETTINGS, &unused_address().await).await, UNSENT);
     }
 
     #[tokio::test]
-    async fn a_description_changes_what_statuses_mean_and_where_the_value_is() {
+    async fn settings_override_statuses_and_the_value_pointer() {
         let own = "\nvalue = '/node/value'\nstatuses = { 409 = 'precondition-failed', 503 = 'fail' }";
         let settings = format!("{SETTINGS}{own}");
         for (reaction, expected) in [
@@ -264,36 +264,36 @@ mod tests {
             (response("409 Conflict", ""), ["fail [:r", "fail [:r", "fail :precondition-failed"]),
             (response("503 Service Unavailable", ""), REFUSED),
         ] {
-            assert_begin(&outcomes::<Http>(&settings, &[reaction]).await, expected);
+            assert_prefixes(&outcomes::<Http>(&settings, &[reaction]).await, expected);
         }
         let without_cas = "read = 'GET /{key}'\nwrite = 'PUT /{key} {value}'";
         let outcomes = outcomes::<Http>(without_cas, &[response("200 OK", "7")]).await;
-        assert_begin(&outcomes, ["ok 7", "ok 1", "fail :unsupported-operation"]);
+        assert_prefixes(&outcomes, ["ok 7", "ok 1", "fail :unsupported-operation"]);
     }
 
     #[tokio::test]
-    async fn a_client_follows_a_redirection_but_not_for_ever() {
+    async fn the_client_follows_a_bounded_number_of_redirects() {
         let redirect = |to: &str| {
             answers(format!(
                 "HTTP/1.1 307 Temporary Redirect\r\nlocation: http://{to}/3\r\ncontent-length: 0\r\n\r\n"
             ))
         };
         let other = node(vec![response("200 OK", "7")]).await;
-        assert_begin(&outcomes::<Http>(SETTINGS, &[redirect(&other)]).await, ["ok 7", "ok 1", "ok [1 2]"]);
-        let away = redirect(&nowhere().await);
-        assert_begin(&outcomes::<Http>(SETTINGS, &[away]).await, UNSENT);
-        // Each names the one before it.
+        assert_prefixes(&outcomes::<Http>(SETTINGS, &[redirect(&other)]).await, ["ok 7", "ok 1", "ok [1 2]"]);
+        let away = redirect(&unused_address().await);
+        assert_prefixes(&outcomes::<Http>(SETTINGS, &[away]).await, UNSENT);
+        // Each node redirects to the previous one.
         let mut nodes = vec![other];
         for number in 0..4 {
             let next = node(vec![redirect(&nodes[number])]).await;
             nodes.push(next);
         }
-        assert_begin(&outcomes_at::<Http>(SETTINGS, &nodes[3]).await, ["ok 7", "ok 1", "ok [1 2]"]);
-        assert_begin(&outcomes_at::<Http>(SETTINGS, &nodes[4]).await, REFUSED);
+        assert_prefixes(&outcomes_at::<Http>(SETTINGS, &nodes[3]).await, ["ok 7", "ok 1", "ok [1 2]"]);
+        assert_prefixes(&outcomes_at::<Http>(SETTINGS, &nodes[4]).await, REFUSED);
     }
 
     #[test]
-    fn requests_that_cannot_be_sent_are_refused_with_the_description() {
+    fn invalid_settings_are_refused() {
         let problem = |settings: &str| {
             let settings: Http = toml::from_str(settings).expect(settings);
             settings.check().expect_err("refused")

@@ -1,12 +1,13 @@
 //! Systems that Labrys can test.
 //!
-//! Each has a directory with its description (`system.toml`) and its page (`README.md`). They are part of the program, so that
-//! `labrys test --system NAME` needs no other file. A system of the user is a description, too: `labrys test --system ./my-db.toml`.
+//! Each system is a directory with a description (`system.toml`) and a `README.md`. The directories are embedded in the binary,
+//! so `labrys test --system NAME` needs no other files. Users describe their own systems the same way: `labrys test --system
+//! ./my-db.toml`.
 //!
-//! The protocols of the built-in clients are modules: `etcd`, `http`, `postgresql`, `redis`, and `reference_store`. `registers` has what all but
-//! the last have in common.
+//! The built-in clients are the modules `etcd`, `http`, `postgresql`, `redis` and `reference_store`. All but the last share
+//! `registers`.
 //!
-//! What it is not: the harness does not need it. All that the harness must know of a system is data, or behind its `Protocol`.
+//! The harness does not depend on this crate: it sees a system only as data and through the `Protocol` trait.
 
 #![warn(missing_docs)]
 
@@ -34,13 +35,13 @@ use labrys_seed::Seed;
 
 static DIRECTORIES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR");
 
-/// The file in a system's directory that describes it.
+/// File name of a system's description.
 pub const DESCRIPTION: &str = "system.toml";
 
-/// Makes a protocol with the settings of a description, which have variables. The second argument has a valid value for each of these.
+/// Builds a protocol from a description's settings. The second argument holds a valid sample value for each variable in them.
 type MakeProtocol = fn(&toml::Value, &Variables) -> Result<Arc<dyn Protocol>, String>;
 
-/// The protocols of the built-in clients, by name.
+/// The built-in client protocols, by name.
 const PROTOCOLS: &[(&str, MakeProtocol)] = &[
     (etcd::NAME, registers::protocol::<etcd::Etcd>),
     (http::NAME, registers::protocol::<http::Http>),
@@ -49,7 +50,7 @@ const PROTOCOLS: &[(&str, MakeProtocol)] = &[
     (reference_store::NAME, reference_store::protocol),
 ];
 
-/// The names of the built-in systems, in order.
+/// Returns the names of the built-in systems, sorted.
 pub fn names() -> Vec<&'static str> {
     let directories = DIRECTORIES
         .dirs()
@@ -59,11 +60,11 @@ pub fn names() -> Vec<&'static str> {
     names
 }
 
-/// The system with this name, or of this description: a file, or a directory with a `system.toml`. `NAME@VERSION` is a built-in system with that
-/// version of its program, if [`install`] has installed it.
+/// Loads a built-in system by name, or a description from a file or a directory with a `system.toml`. `NAME@VERSION` selects a
+/// version of a built-in system that was installed with [`install`].
 ///
 /// # Errors
-/// There is none, or its description is wrong.
+/// The system does not exist or its description is invalid.
 pub fn find(name: &str) -> Result<System, ConfigError> {
     let Some((plain, version)) = name.split_once('@').filter(|(plain, _)| names().contains(plain)) else {
         return find_plain(name);
@@ -78,7 +79,7 @@ pub fn find(name: &str) -> Result<System, ConfigError> {
     Ok(System { name: name.to_owned(), program: Some(program), ..system })
 }
 
-/// Where a version of the system's program is, and the directory that has nothing else.
+/// Returns the path of the program at `version`, and its installation directory.
 fn program_of(system: &System, version: &str) -> Result<(PathBuf, PathBuf), ConfigError> {
     let Some(versions) = &system.description.versions else {
         let problem = format!("`{}` has no versions to choose from. Remove `@{version}`", system.name);
@@ -102,7 +103,7 @@ fn version_variables(version: &str, directory: &Path) -> Variables {
     variables
 }
 
-/// Installs a version of a built-in system for [`find`]: its program, unless it is there already.
+/// Installs `NAME@VERSION` for [`find`] unless it is already installed. Returns the path of the program.
 pub fn install(name: &str) -> Result<PathBuf, ConfigError> {
     let failed = |problem: String| invalid("install", problem);
     let (plain, version) = name.split_once('@').ok_or_else(|| unknown(name))?;
@@ -146,7 +147,7 @@ fn find_plain(name: &str) -> Result<System, ConfigError> {
     system(name, Description::parse(&text, &path)?, (absolute, Vec::new()))
 }
 
-/// The files of a built-in system, by name.
+/// Returns the names and contents of a built-in system's files.
 pub fn files(name: &str) -> Result<Vec<(&'static str, &'static [u8])>, ConfigError> {
     let directory =
         DIRECTORIES.get_dir(name).filter(|_| names().contains(&name)).ok_or_else(|| unknown(name))?;
@@ -164,10 +165,10 @@ fn unknown(name: &str) -> ConfigError {
     )
 }
 
-/// Its directory, and files that must be written there first.
-type Place = (PathBuf, Vec<(&'static str, &'static [u8])>);
+/// A system's directory, and the embedded files to unpack into it.
+type Location = (PathBuf, Vec<(&'static str, &'static [u8])>);
 
-fn system(name: &str, description: Description, (directory, files): Place) -> Result<System, ConfigError> {
+fn system(name: &str, description: Description, (directory, files): Location) -> Result<System, ConfigError> {
     let protocol = match &description.client {
         ClientKind::Program(_) => None,
         ClientKind::Protocol { name: protocol, settings } => {
@@ -178,7 +179,7 @@ fn system(name: &str, description: Description, (directory, files): Place) -> Re
     Ok(System { name: name.to_owned(), description, directory, files, program: None, protocol })
 }
 
-/// The protocol with this name, and these settings for its clients.
+/// Builds the built-in protocol `name` with `settings`.
 fn protocol_of(
     description: &Description,
     name: &str,
@@ -196,39 +197,39 @@ fn protocol_of(
     make(settings, &defaults).map_err(|problem| format!("`client`: {problem}"))
 }
 
-/// The configuration of a test with these options, and its system, which may have other defaults. `fresh_seed` is used if there is no other.
-/// With the option `swarm`, the seed draws what neither the user nor the system sets.
+/// Resolves `options` into a complete configuration and its system, applying the system's defaults. `fresh_seed` is used if no
+/// seed is given. With `swarm`, options that neither the user nor the system sets are randomized from the seed.
 pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, System), ConfigError> {
     let mut options = options.with_secrets_revealed()?;
     let system = find(options.system.as_ref().unwrap_or(&TestConfig::defaults().system))?;
     if options.testbed.as_deref() == Some(ATTACHED) {
-        // A running cluster has its own size, and faults only if somebody asks for them.
+        // An attached cluster has a fixed size, and gets faults only on request.
         let machines = options.hosts.as_ref().map(|hosts| hosts.machines.len());
         options.nodes = options.nodes.or(machines);
         options.nemesis.get_or_insert_with(|| vec!["none".to_owned()]);
     }
     let mut options = options.or(system.description.defaults.clone());
     system.description.register_secrets(&options)?;
-    let draws_faults = options.swarm == Some(true) && options.nemesis.is_none() && options.faults.is_none();
+    let randomizes_faults = options.swarm == Some(true) && options.nemesis.is_none() && options.faults.is_none();
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(options.testbed.as_deref().unwrap_or(NETNS));
         options = swarm::drawn(options, seed, &system.description, &missing);
     }
-    // Few systems sync their directories, because the usual file systems do not need it.
-    let mut usual = TestOptions { disk: Some(DiskKind::Journaled), ..TestOptions::default() };
-    // Without a clock of its own, its wall clock is what can be changed; on other machines that takes their real clocks. `all` does not ask for it:
-    // the library does not reach many programs, and breaks the timers of others.
+    // Few systems fsync their directories, because common file systems do not require it.
+    let mut defaults = TestOptions { disk: Some(DiskKind::Journaled), ..TestOptions::default() };
+    // Without a clock file, local clock faults need libfaketime; on remote machines they change the real clock. `all` does not
+    // enable libfaketime, because it misses many programs and breaks the timers of others.
     let has_own_clock = system.description.when.contains_key(&Condition::ClockFile);
-    let is_here = options.testbed.as_deref().is_none_or(|testbed| testbed == NETNS);
+    let is_local = options.testbed.as_deref().is_none_or(|testbed| testbed == NETNS);
     let names = options.nemesis.iter().flatten();
     let has_clock_faults = names.into_iter().any(|name| name.starts_with("clock"))
         || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
-    usual.clock_by = (has_clock_faults && !has_own_clock && is_here).then_some(ClockBy::Libfaketime);
-    let config = options.or(usual).resolve(fresh_seed)?;
+    defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockBy::Libfaketime);
+    let config = options.or(defaults).resolve(fresh_seed)?;
     let config = system.with_its_faults(config)?;
     system.check(&config)?;
-    Ok((if draws_faults { without_unplanned_faults(config)? } else { config }, system))
+    Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))
 }
 
 #[cfg(test)]
@@ -245,12 +246,12 @@ mod tests {
     }
 
     #[test]
-    fn every_built_in_system_has_a_description_that_fits_and_a_page() {
+    fn every_built_in_system_has_a_valid_description_and_a_readme() {
         assert!(names().contains(&"labrys-store"), "{:?}", names());
         for name in names() {
             let system = find(name).unwrap_or_else(|error| panic!("{error}"));
             assert!(system.description.install.is_some(), "{name}");
-            assert!(DIRECTORIES.get_file(Path::new(name).join("README.md")).is_some(), "{name} has no page");
+            assert!(DIRECTORIES.get_file(Path::new(name).join("README.md")).is_some(), "{name} has no README");
         }
     }
 
@@ -318,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn all_faults_are_those_that_work_on_the_system() {
+    fn nemesis_all_expands_to_the_supported_faults() {
         let nemesis = |text: &str| {
             let options = TestOptions::parse(text, Path::new("campaign.toml")).expect(text);
             resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0.nemesis
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_seed_draws_fits_the_system() {
+    fn randomized_options_are_valid_for_every_system() {
         let run = |system: &str, testbed: &str, seed: u64| {
             let options = TestOptions {
                 system: Some(system.to_owned()),
@@ -376,12 +377,12 @@ mod tests {
     }
 
     #[test]
-    fn a_running_cluster_is_tested_as_it_is_unless_faults_are_asked_for() {
+    fn an_attached_cluster_gets_no_faults_by_default() {
         let text =
             "system = 'redis'\ntestbed = 'attached'\nhosts = { faults = true, hosts = { n1 = 'localhost' } }";
-        let resolved = |more: &str| {
+        let resolved = |extra: &str| {
             let options =
-                TestOptions::parse(&format!("{more}{text}"), Path::new("campaign.toml")).expect(text);
+                TestOptions::parse(&format!("{extra}{text}"), Path::new("campaign.toml")).expect(text);
             resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0
         };
         let config = resolved("");
@@ -390,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_of_the_user_is_a_file_or_a_directory() {
+    fn a_user_description_is_a_file_or_a_directory() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join(DESCRIPTION);
         std::fs::write(&file, "summary = 'x'\nport = 1\nclient = ['x']\nstart = ['x']").expect("written");
@@ -404,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_settings_of_a_client_are_refused_before_anything_is_started() {
+    fn invalid_client_settings_are_refused_up_front() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join(DESCRIPTION);
         for (client, expected) in [

@@ -1,4 +1,4 @@
-//! Nodes on loopback that react as a test wants, and how operations end there. For the tests of protocols.
+//! Scripted fake nodes on loopback, for testing protocols.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -13,30 +13,30 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::registers::{RegisterProtocol, protocol};
 
-/// What a node sends upon the next request on a connection, and whether it closes the connection then.
+/// The bytes that a node sends in reply to the next request, and whether it then closes the connection.
 #[derive(Clone, Debug)]
 pub struct Reaction(Vec<u8>, bool);
 
-/// Sends this. Nothing: the node is silent.
+/// Replies with `bytes`. If they are empty, the node stays silent.
 pub fn answers(bytes: impl Into<Vec<u8>>) -> Reaction {
     Reaction(bytes.into(), false)
 }
 
-/// Sends this, and closes the connection.
+/// Replies with `bytes` and closes the connection.
 pub fn ends(bytes: impl Into<Vec<u8>>) -> Reaction {
     Reaction(bytes.into(), true)
 }
 
-/// How operations end that could not be sent.
+/// Outcomes of a read, a write and a cas that were never sent.
 pub const UNSENT: [&str; 3] = ["fail [:cannot-connect"; 3];
-/// How they end that a node has refused.
+/// Outcomes when the node rejects the operations.
 pub const REFUSED: [&str; 3] = ["fail [:refused"; 3];
-/// How they end if nobody knows whether they were carried out.
+/// Outcomes when the reply is inconclusive.
 pub const UNKNOWN: [&str; 3] = ["fail [:no-answer", "info [:no-answer", "info [:no-answer"];
-/// How they end at a node that does not answer.
+/// Outcomes when the node never replies.
 pub const TIMED_OUT: [&str; 3] = ["fail :timeout", "info :timeout", "info :timeout"];
 
-/// The address of a node that reacts so to the requests on each connection, and then reads until the client closes it.
+/// Starts a node and returns its address. On each connection it plays `reactions`, and then reads until the client disconnects.
 pub async fn node(reactions: Vec<Reaction>) -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -48,8 +48,8 @@ pub async fn node(reactions: Vec<Reaction>) -> String {
     address
 }
 
-/// An address where no node listens.
-pub async fn nowhere() -> String {
+/// Returns an address on which nothing listens.
+pub async fn unused_address() -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
     listener.local_addr().expect("an address").to_string()
 }
@@ -67,12 +67,12 @@ async fn react(mut stream: TcpStream, reactions: Vec<Reaction>) {
     while stream.read(&mut request).await.is_ok_and(|length| length > 0) {}
 }
 
-/// How a read, a write of 1, and a compare-and-set from 1 to 2 end at a node that reacts so.
+/// Returns the outcomes of a read, a write of 1 and a cas from 1 to 2 against a node that plays `reactions`.
 pub async fn outcomes<P: RegisterProtocol>(settings: &str, reactions: &[Reaction]) -> [String; 3] {
     outcomes_at::<P>(settings, &node(reactions.to_vec()).await).await
 }
 
-/// The same at a node of this address.
+/// Like [`outcomes`], against the node at `address`.
 pub async fn outcomes_at<P: RegisterProtocol>(settings: &str, address: &str) -> [String; 3] {
     let pair = Value::vector(vec![Value::Int(1), Value::Int(2)]);
     let (read, write, cas) = tokio::join!(
@@ -88,11 +88,11 @@ async fn outcome<P: RegisterProtocol>(settings: &str, address: &str, op: Op) -> 
     let made = protocol::<P>(&settings, &Variables::default()).expect("settings");
     let clients = made.clients(&endpoints(address)).expect("clients");
     let mut client = clients.open(0, 0).await.expect("it connects later");
-    // Long enough for every answer that comes, and the duration of a test in which none comes.
-    end_of(&mut *client, &op.on_key(Value::Int(3)), Duration::from_secs(2)).await
+    // Long enough for any reply, but also the duration of every test that expects a timeout.
+    format_outcome(&mut *client, &op.on_key(Value::Int(3)), Duration::from_secs(2)).await
 }
 
-/// A cluster of one node.
+/// Returns the endpoints of a single-node cluster.
 pub fn endpoints(address: &str) -> Endpoints {
     Endpoints {
         addresses: vec![address.to_owned()],
@@ -103,8 +103,8 @@ pub fn endpoints(address: &str) -> Endpoints {
     }
 }
 
-/// How an operation of a client ends.
-pub async fn end_of(client: &mut dyn Client, op: &Op, timeout: Duration) -> String {
+/// Invokes `op` and formats its outcome.
+pub async fn format_outcome(client: &mut dyn Client, op: &Op, timeout: Duration) -> String {
     match client.invoke(op, timeout).await {
         Outcome::Ok(value) => format!("ok {value}"),
         Outcome::Fail { error } => format!("fail {error}"),
@@ -112,8 +112,8 @@ pub async fn end_of(client: &mut dyn Client, op: &Op, timeout: Duration) -> Stri
     }
 }
 
-/// Fails unless each outcome begins as expected.
-pub fn assert_begin(outcomes: &[String; 3], expected: [&str; 3]) {
+/// Asserts that each outcome starts with the expected prefix.
+pub fn assert_prefixes(outcomes: &[String; 3], expected: [&str; 3]) {
     let begin = outcomes.iter().zip(expected).all(|(outcome, expected)| outcome.starts_with(expected));
     assert!(begin, "{outcomes:?} instead of {expected:?}");
 }

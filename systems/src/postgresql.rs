@@ -18,7 +18,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::registers::{Answer, LONGEST_ANSWER, RegisterProtocol, decode, tcp};
+use crate::registers::{Response, MAX_REPLY_BYTES, RegisterProtocol, decode, tcp};
 
 pub const NAME: &str = "postgresql";
 
@@ -129,8 +129,8 @@ impl RegisterProtocol for PostgreSql {
         connection: &mut Connection,
         key: &str,
         op: &RegisterOp,
-    ) -> Result<Answer, String> {
-        let Some(variables) = Variables::of_operation(key, op) else { return Ok(Answer::Unsupported) };
+    ) -> Result<Response, String> {
+        let Some(variables) = Variables::of_operation(key, op) else { return Ok(Response::Unsupported) };
         let statement = match op {
             RegisterOp::Read => &self.read,
             RegisterOp::Write(_) => &self.write,
@@ -141,17 +141,17 @@ impl RegisterProtocol for PostgreSql {
         let result = receive_result(connection).await?;
         match (result.error, op) {
             (Some((code, error)), _) if is_definite(&code) && !result.has_committed => {
-                Ok(Answer::Refused(error))
+                Ok(Response::Refused(error))
             }
             (Some((_, error)), _) => Err(error),
-            (None, RegisterOp::Read) => Ok(Answer::Done(result.value)),
+            (None, RegisterOp::Read) => Ok(Response::Done(result.value)),
             (None, RegisterOp::Write(_)) if result.changed == Some(0) => {
-                Ok(Answer::Refused("no row was written".to_owned()))
+                Ok(Response::Refused("no row was written".to_owned()))
             }
-            (None, RegisterOp::Write(_)) => Ok(Answer::Done(Value::Nil)),
+            (None, RegisterOp::Write(_)) => Ok(Response::Done(Value::Nil)),
             (None, RegisterOp::CompareAndSet { .. }) => match result.changed {
-                Some(0) => Ok(Answer::OtherValue),
-                Some(_) => Ok(Answer::Done(Value::Nil)),
+                Some(0) => Ok(Response::Mismatch),
+                Some(_) => Ok(Response::Done(Value::Nil)),
                 None => Err("the node does not say how many rows were changed".to_owned()),
             },
         }
@@ -245,7 +245,7 @@ async fn receive(connection: &mut Connection) -> Result<(u8, Vec<u8>), String> {
     let length = connection.read_u32().await.map_err(|error| error.to_string())?;
     let length = usize::try_from(length).ok().and_then(|length| length.checked_sub(4));
     let length =
-        length.filter(|length| *length <= LONGEST_ANSWER).ok_or("the node sent a malformed message")?;
+        length.filter(|length| *length <= MAX_REPLY_BYTES).ok_or("the node sent a malformed message")?;
     let mut body = vec![0; length];
     connection.read_exact(&mut body).await.map_err(|error| error.to_string())?;
     Ok((kind, body))
@@ -255,7 +255,7 @@ async fn receive(connection: &mut Connection) -> Result<(u8, Vec<u8>), String> {
 mod tests {
     use super::*;
     use crate::loopback::{
-        self, REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, assert_begin, ends, node, nowhere, outcomes,
+        self, REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, assert_prefixes, ends, node, unused_address, outcomes,
         outcomes_at,
     };
 
@@ -309,7 +309,7 @@ mod tests {
             (ends(""), UNKNOWN),
             (answers(&[]), TIMED_OUT),
         ] {
-            assert_begin(&outcomes::<PostgreSql>("", &[accepts(), reaction]).await, expected);
+            assert_prefixes(&outcomes::<PostgreSql>("", &[accepts(), reaction]).await, expected);
         }
     }
 
@@ -330,24 +330,24 @@ mod tests {
         let is_starting = answers(&[(b'E', error("57P03").as_str())]);
         let needs_scram = answers(&[(b'R', "\0\0\0\x0aSCRAM-SHA-256\0\0")]);
         for reaction in [is_starting, needs_scram, ends("")] {
-            assert_begin(&outcomes::<PostgreSql>("", &[reaction]).await, UNSENT);
+            assert_prefixes(&outcomes::<PostgreSql>("", &[reaction]).await, UNSENT);
         }
-        assert_begin(&outcomes::<PostgreSql>("", &[answers(&[])]).await, ["fail :timeout"; 3]);
-        assert_begin(&outcomes_at::<PostgreSql>("", &nowhere().await).await, UNSENT);
+        assert_prefixes(&outcomes::<PostgreSql>("", &[answers(&[])]).await, ["fail :timeout"; 3]);
+        assert_prefixes(&outcomes_at::<PostgreSql>("", &unused_address().await).await, UNSENT);
         let asks = answers(&[(b'R', "\0\0\0\x03")]);
         let done = answers(&[(b'C', "UPDATE 1\0"), (b'Z', "I")]);
         let outcomes = outcomes::<PostgreSql>("password = 'x'", &[asks, accepts(), done]).await;
-        assert_begin(&outcomes, ["ok nil", "ok 1", "ok [1 2]"]);
+        assert_prefixes(&outcomes, ["ok nil", "ok 1", "ok [1 2]"]);
     }
 
     #[tokio::test]
     async fn writes_go_to_the_primary_and_reads_where_they_should() {
         let done = answers(&[(b'C', "UPDATE 1\0"), (b'Z', "I")]);
         let primary = node(vec![accepts(), done]).await;
-        let own = nowhere().await;
+        let own = unused_address().await;
         for (reads, expected) in [("primary", "ok nil"), ("own", "fail [:cannot-connect")] {
             let settings = format!("primary = '{primary}'\nreads = '{reads}'");
-            assert_begin(&outcomes_at::<PostgreSql>(&settings, &own).await, [expected, "ok 1", "ok [1 2]"]);
+            assert_prefixes(&outcomes_at::<PostgreSql>(&settings, &own).await, [expected, "ok 1", "ok [1 2]"]);
         }
     }
 }

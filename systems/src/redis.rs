@@ -1,12 +1,13 @@
-//! The protocol of Redis (RESP, version 2): clients of registers.
+//! Register client for the Redis protocol (RESP2).
 //!
 //! | f | command | `ok` with | `fail` with `precondition-failed` if |
 //! | --- | --- | --- | --- |
 //! | `read` | `GET` | the value; nil if the key does not exist | never |
 //! | `write` | `SET` | the argument | never |
-//! | `cas` | a script that compares and sets | the argument | the answer is 0 or nil |
+//! | `cas` | a script that compares and sets | the argument | the reply is 0 or nil |
 //!
-//! Other commands can be set. Clients use their own node, or the primary that a Sentinel names. Which errors are `fail`: `answer_to`.
+//! The commands are configurable. Clients connect to their own node, or to the primary named by a Sentinel. `classify_error`
+//! lists the errors that are `fail`.
 
 use async_trait::async_trait;
 use labrys_harness::system::Variables;
@@ -17,7 +18,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::registers::{Answer, LONGEST_ANSWER, RegisterProtocol, decode, tcp};
+use crate::registers::{Response, MAX_REPLY_BYTES, RegisterProtocol, decode, tcp};
 
 pub const NAME: &str = "redis";
 
@@ -30,9 +31,9 @@ pub struct Redis {
     read: Vec<String>,
     write: Vec<String>,
     cas: Vec<String>,
-    /// The address of a Sentinel. Without it, clients use their own node.
+    /// Address of a Sentinel. If unset, clients connect to their own node.
     sentinel: Option<String>,
-    /// The primary's name in the configuration of Sentinel.
+    /// The primary's name in the Sentinel configuration.
     primary_name: String,
 }
 
@@ -59,7 +60,7 @@ impl RegisterProtocol for Redis {
         self.sentinel.clone().unwrap_or_else(|| own.to_owned())
     }
 
-    /// The connection of a Sentinel's address is one to the primary.
+    /// Given the Sentinel's address, looks up the primary and connects to it.
     async fn connect(&self, address: &str) -> Result<Connection, String> {
         let mut connection = BufReader::new(tcp(address).await?);
         if self.sentinel.as_deref() != Some(address) {
@@ -81,29 +82,29 @@ impl RegisterProtocol for Redis {
         connection: &mut Connection,
         key: &str,
         op: &RegisterOp,
-    ) -> Result<Answer, String> {
-        let Some(variables) = Variables::of_operation(key, op) else { return Ok(Answer::Unsupported) };
+    ) -> Result<Response, String> {
+        let Some(variables) = Variables::of_operation(key, op) else { return Ok(Response::Unsupported) };
         let (command, is_cas) = match op {
             RegisterOp::Read => (&self.read, false),
             RegisterOp::Write(_) => (&self.write, false),
             RegisterOp::CompareAndSet { .. } => (&self.cas, true),
         };
         match call(connection, &variables.fill_line(command)).await? {
-            Reply::Error(error) => answer_to(&error),
-            Reply::Nil if is_cas => Ok(Answer::OtherValue),
-            Reply::Text(text) if is_cas && text == "0" => Ok(Answer::OtherValue),
-            Reply::Nil => Ok(Answer::Done(Value::Nil)),
-            Reply::Text(text) => Ok(Answer::Done(decode(&text))),
-            Reply::List(items) => Err(format!("the answer has {} parts", items.len())),
+            Reply::Error(error) => classify_error(&error),
+            Reply::Nil if is_cas => Ok(Response::Mismatch),
+            Reply::Text(text) if is_cas && text == "0" => Ok(Response::Mismatch),
+            Reply::Nil => Ok(Response::Done(Value::Nil)),
+            Reply::Text(text) => Ok(Response::Done(decode(&text))),
+            Reply::List(items) => Err(format!("unexpected array reply of {} elements", items.len())),
         }
     }
 }
 
-/// What an error says about the command. Redis returns these errors before it changes anything (`processCommand` in `src/server.c` and
-/// `scriptCall` in `src/script.c` of Redis). After any other error a write may have happened: scripts have errors of their own, and so have other
-/// systems with this protocol.
-fn answer_to(error: &str) -> Result<Answer, String> {
-    const BEFORE_A_CHANGE: [&str; 11] = [
+/// Classifies an error reply by its code. Redis returns the listed codes before it changes anything (`processCommand` in
+/// `src/server.c` and `scriptCall` in `src/script.c`). After any other error, including the generic `ERR`, a write may have taken
+/// effect: scripts and compatible systems have their own errors.
+fn classify_error(error: &str) -> Result<Response, String> {
+    const DEFINITE_ERRORS: [&str; 11] = [
         "BUSY ",
         "CLUSTERDOWN ",
         "LOADING ",
@@ -118,10 +119,10 @@ fn answer_to(error: &str) -> Result<Answer, String> {
     ];
     // `MOVED SLOT ADDRESS`
     if let ["MOVED", _, address] = error.split(' ').collect::<Vec<_>>()[..] {
-        return Ok(Answer::Redirected(address.to_owned()));
+        return Ok(Response::Redirected(address.to_owned()));
     }
-    match BEFORE_A_CHANGE.iter().any(|begin| error.starts_with(begin)) {
-        true => Ok(Answer::Refused(error.to_owned())),
+    match DEFINITE_ERRORS.iter().any(|begin| error.starts_with(begin)) {
+        true => Ok(Response::Refused(error.to_owned())),
         false => Err(error.to_owned()),
     }
 }
@@ -161,13 +162,13 @@ async fn call(connection: &mut Connection, command: &[String]) -> Result<Reply, 
 
 async fn line(connection: &mut Connection) -> Result<String, String> {
     let mut line = Vec::new();
-    let mut limited = connection.take(LONGEST_ANSWER as u64);
+    let mut limited = connection.take(MAX_REPLY_BYTES as u64);
     limited.read_until(b'\n', &mut line).await.map_err(|error| error.to_string())?;
     let text = line.strip_suffix(b"\r\n").ok_or("the connection was closed")?;
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
-/// The string whose first line is `head`.
+/// Reads the bulk string whose header line is `head`.
 async fn string(connection: &mut Connection, head: &str) -> Result<String, String> {
     let mut bytes = vec![0; length(head)? + "\r\n".len()];
     connection.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
@@ -175,22 +176,22 @@ async fn string(connection: &mut Connection, head: &str) -> Result<String, Strin
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The length in the first line of a string or an array.
+/// Parses the length in the header line of a bulk string or an array.
 fn length(head: &str) -> Result<usize, String> {
     let length = head.get(1..).and_then(|length| length.parse().ok());
-    length.filter(|length| *length <= LONGEST_ANSWER).ok_or_else(|| format!("`{head}` has no valid length"))
+    length.filter(|length| *length <= MAX_REPLY_BYTES).ok_or_else(|| format!("`{head}` has no valid length"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::loopback::{
-        REFUSED, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_begin, ends, node, nowhere, outcomes,
+        REFUSED, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_prefixes, ends, node, unused_address, outcomes,
         outcomes_at,
     };
 
     #[tokio::test]
-    async fn each_answer_has_the_completion_that_the_documentation_says() {
+    async fn replies_map_to_the_documented_outcomes() {
         for (reaction, expected) in [
             (answers("$1\r\n7\r\n"), ["ok 7", "ok 1", "ok [1 2]"]),
             (answers("$-1\r\n"), ["ok nil", "ok 1", "fail :precondition-failed"]),
@@ -206,22 +207,22 @@ mod tests {
             (ends(""), UNKNOWN),
             (answers(""), TIMED_OUT),
         ] {
-            assert_begin(&outcomes::<Redis>("", &[reaction]).await, expected);
+            assert_prefixes(&outcomes::<Redis>("", &[reaction]).await, expected);
         }
-        assert_begin(&outcomes_at::<Redis>("", &nowhere().await).await, UNSENT);
+        assert_prefixes(&outcomes_at::<Redis>("", &unused_address().await).await, UNSENT);
     }
 
     #[tokio::test]
-    async fn a_client_follows_a_node_that_names_another_one() {
+    async fn the_client_follows_moved_redirects() {
         let other = node(vec![answers(":1\r\n")]).await;
         let moved = answers(format!("-MOVED 3999 {other}\r\n"));
-        assert_begin(&outcomes::<Redis>("", &[moved]).await, ["ok 1", "ok 1", "ok [1 2]"]);
-        let moved = answers(format!("-MOVED 3999 {}\r\n", nowhere().await));
-        assert_begin(&outcomes::<Redis>("", &[moved]).await, UNSENT);
+        assert_prefixes(&outcomes::<Redis>("", &[moved]).await, ["ok 1", "ok 1", "ok [1 2]"]);
+        let moved = answers(format!("-MOVED 3999 {}\r\n", unused_address().await));
+        assert_prefixes(&outcomes::<Redis>("", &[moved]).await, UNSENT);
     }
 
     #[tokio::test]
-    async fn a_sentinel_names_the_primary_and_nothing_is_sent_without_its_answer() {
+    async fn nothing_is_sent_until_the_sentinel_names_the_primary() {
         let primary = node(vec![answers(":1\r\n")]).await;
         let (host, port) = primary.split_once(':').expect("a port");
         let named = format!("*2\r\n${}\r\n{host}\r\n${}\r\n{port}\r\n", host.len(), port.len());
@@ -232,7 +233,7 @@ mod tests {
             (answers(""), ["fail :timeout"; 3]),
         ] {
             let settings = format!("sentinel = '{}'", node(vec![reaction]).await);
-            assert_begin(&outcomes_at::<Redis>(&settings, &nowhere().await).await, expected);
+            assert_prefixes(&outcomes_at::<Redis>(&settings, &unused_address().await).await, expected);
         }
     }
 }

@@ -1,16 +1,17 @@
-//! [`RegisterProtocol`]: what a protocol must say for clients of registers. [`protocol`] makes the rest of it.
+//! Shared logic of the register clients. A protocol implements [`RegisterProtocol`], and [`protocol`] turns it into a full
+//! client.
 //!
-//! This module decides for all these protocols which operations are `ok`, `fail` and `info`:
+//! This module maps results to outcomes for all of them:
 //!
 //! | what happened | completion |
 //! | --- | --- |
-//! | the node carried the operation out | `ok` |
+//! | the node executed the operation | `ok` |
 //! | there was no connection, so nothing was sent | `fail` |
 //! | the node refused the operation before it did anything | `fail` |
-//! | the node named another one that accepts the operation | what that node answers |
+//! | the node redirected the client | the outcome at the other node |
 //! | anything else | `info`; `fail` for a read, which changes nothing |
 //!
-//! Each protocol decides what the answer of a node means ([`Answer`]). `docs/clients.md` has the tables for users.
+//! Each protocol translates its replies into a [`Response`]. `docs/clients.md` has the tables for users.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -27,47 +28,46 @@ use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
-/// How long a connection may take.
-pub const CONNECTS_WITHIN: Duration = Duration::from_millis(500);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How often an operation follows nodes that name another one.
-const MOST_REDIRECTS: usize = 3;
+/// Maximum number of redirects that one operation follows.
+const MAX_REDIRECTS: usize = 3;
 
-/// The longest answer that a client reads, in bytes.
-pub(crate) const LONGEST_ANSWER: usize = 1 << 20;
+/// Maximum size of a reply that a client reads.
+pub(crate) const MAX_REPLY_BYTES: usize = 1 << 20;
 
-/// What the answer of a node says about an operation.
+/// The meaning of a node's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// It was carried out. A read returned this value.
+pub enum Response {
+    /// The operation succeeded. Holds the result of a read.
     Done(Value),
-    /// A compare-and-set found another value than the expected one.
-    OtherValue,
-    /// It was refused before anything was done, for this reason.
+    /// A compare-and-set found a value other than the expected one.
+    Mismatch,
+    /// The operation was rejected without effect, for this reason.
     Refused(String),
-    /// It was refused, and the node at this address accepts it.
+    /// The operation was rejected without effect, and should be sent to this address.
     Redirected(String),
-    /// The protocol, or its settings, have no such operation.
+    /// The protocol or its settings do not support the operation.
     Unsupported,
 }
 
-/// A protocol for registers, with the settings for the clients of one node.
+/// A register protocol, deserialized from the settings for one node's clients.
 #[async_trait]
 pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
     /// A connection to a node.
     type Connection: Send;
 
-    /// Refuses settings that are wrong in a way that their types do not show.
+    /// Validates the settings beyond what deserialization checks.
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// Whether there are compare-and-sets.
+    /// Returns whether compare-and-set is supported.
     fn has_cas(&self) -> bool {
         true
     }
 
-    /// The address that `op` is sent to, by a client of the node at `own`.
+    /// Returns the address to send `op` to, for a client bound to the node at `own`.
     fn address(&self, own: &str, _op: &RegisterOp) -> String {
         own.to_owned()
     }
@@ -75,35 +75,35 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
     /// Connects to `address`. No operation is sent.
     async fn connect(&self, address: &str) -> Result<Self::Connection, String>;
 
-    /// Whether a connection can be used for one more operation.
+    /// Returns whether an idle connection can be reused.
     async fn is_open(&self, _connection: &mut Self::Connection) -> bool {
         true
     }
 
-    /// Sends an operation, and waits for the answer.
+    /// Sends an operation and waits for the reply.
     ///
     /// # Errors
-    /// There is none, or it does not say whether the operation was carried out.
+    /// There was no reply, or it leaves the outcome unknown.
     async fn perform(
         &self,
         connection: &mut Self::Connection,
         key: &str,
         op: &RegisterOp,
-    ) -> Result<Answer, String>;
+    ) -> Result<Response, String>;
 
-    /// Asks a node for its status; see [`Protocol::status`].
+    /// Returns a source of the node's status; see [`Protocol::status`].
     fn status(_address: &str, _from: Option<IpAddr>) -> Option<Box<dyn StatusSource>> {
         None
     }
 }
 
-/// The protocol `P` with the settings of a description. They are checked with the variables in `sample`.
+/// Builds the protocol `P` from a description's settings, validating them with the variables in `sample`.
 pub fn protocol<P: RegisterProtocol>(
     settings: &toml::Value,
     sample: &Variables,
 ) -> Result<Arc<dyn Protocol>, String> {
     read::<P>(settings, sample)?.check()?;
-    Ok(Arc::new(Described::<P> { settings: settings.clone(), protocol: PhantomData }))
+    Ok(Arc::new(Configured::<P> { settings: settings.clone(), protocol: PhantomData }))
 }
 
 fn read<P: RegisterProtocol>(settings: &toml::Value, variables: &Variables) -> Result<P, String> {
@@ -111,13 +111,13 @@ fn read<P: RegisterProtocol>(settings: &toml::Value, variables: &Variables) -> R
     read.map_err(|error| error.to_string().trim_end().replace('\n', " "))
 }
 
-/// A protocol and its settings, whose variables differ between nodes.
-struct Described<P> {
+/// Protocol settings whose variables are filled in separately for each node.
+struct Configured<P> {
     settings: toml::Value,
     protocol: PhantomData<fn() -> P>,
 }
 
-impl<P: RegisterProtocol> Protocol for Described<P> {
+impl<P: RegisterProtocol> Protocol for Configured<P> {
     fn clients(&self, endpoints: &Endpoints) -> Result<Arc<dyn ClientFactory>, ConfigError> {
         let of_node = |(address, variables): (&String, &Variables)| {
             read::<P>(&self.settings, variables).map(|protocol| (address.clone(), Arc::new(protocol)))
@@ -139,7 +139,7 @@ struct Clients<P> {
 
 #[async_trait]
 impl<P: RegisterProtocol> ClientFactory for Clients<P> {
-    /// The client connects with its first operation, so that one that could not be sent is `fail`.
+    /// Clients connect lazily, so a connection error becomes a `fail` of the first operation.
     async fn open(&self, _process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
         let (own, protocol) = self.nodes[node % self.nodes.len()].clone();
         Ok(Box::new(RegisterClient { protocol, own, idle: BTreeMap::new() }))
@@ -154,7 +154,7 @@ struct RegisterClient<P: RegisterProtocol> {
     protocol: Arc<P>,
     /// The address of the client's node.
     own: String,
-    /// Connections by address. One that is in use is not here, so it is closed when its operation is abandoned.
+    /// Idle connections by address. A connection in use is taken out, so cancelling its operation closes it.
     idle: BTreeMap<String, P::Connection>,
 }
 
@@ -162,17 +162,17 @@ struct RegisterClient<P: RegisterProtocol> {
 impl<P: RegisterProtocol> Client for RegisterClient<P> {
     async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome {
         let fail = |error| Outcome::Fail { error };
-        let Some(asked) = RegisterOp::parse(op) else { return fail(Value::keyword("unsupported-operation")) };
+        let Some(parsed) = RegisterOp::parse(op) else { return fail(Value::keyword("unsupported-operation")) };
         let key = op.key.as_ref().map_or_else(String::new, Value::to_string);
-        let (is_read, mut is_sent) = (asked == RegisterOp::Read, false);
-        let answer = tokio::time::timeout(timeout, self.perform(&key, &asked, &mut is_sent)).await;
+        let (is_read, mut is_sent) = (parsed == RegisterOp::Read, false);
+        let answer = tokio::time::timeout(timeout, self.perform(&key, &parsed, &mut is_sent)).await;
         let error = match answer {
-            Ok(Ok(Answer::Done(value))) => {
+            Ok(Ok(Response::Done(value))) => {
                 return Outcome::Ok(if is_read { value } else { op.value.clone() });
             }
-            Ok(Ok(Answer::OtherValue)) => return fail(Value::keyword(PRECONDITION_FAILED)),
-            Ok(Ok(Answer::Unsupported)) => return fail(Value::keyword("unsupported-operation")),
-            Ok(Ok(Answer::Refused(why) | Answer::Redirected(why))) => return fail(error("refused", &why)),
+            Ok(Ok(Response::Mismatch)) => return fail(Value::keyword(PRECONDITION_FAILED)),
+            Ok(Ok(Response::Unsupported)) => return fail(Value::keyword("unsupported-operation")),
+            Ok(Ok(Response::Refused(why) | Response::Redirected(why))) => return fail(error("refused", &why)),
             Ok(Err(why)) => error(if is_sent { "no-answer" } else { "cannot-connect" }, &why),
             Err(_) => Value::keyword("timeout"),
         };
@@ -183,25 +183,25 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
 }
 
 impl<P: RegisterProtocol> RegisterClient<P> {
-    /// Sends an operation, also to nodes that others name. `is_sent` is true while a node may be carrying it out.
-    async fn perform(&mut self, key: &str, op: &RegisterOp, is_sent: &mut bool) -> Result<Answer, String> {
+    /// Sends an operation, following redirects. `is_sent` is true while a node may be executing it.
+    async fn perform(&mut self, key: &str, op: &RegisterOp, is_sent: &mut bool) -> Result<Response, String> {
         let mut address = self.protocol.address(&self.own, op);
-        for _ in 0..=MOST_REDIRECTS {
+        for _ in 0..=MAX_REDIRECTS {
             let mut connection = self.connection(&address).await?;
             *is_sent = true;
             let answer = self.protocol.perform(&mut connection, key, op).await?;
-            if matches!(answer, Answer::Refused(_)) {
-                // The next operation connects again: another node may be the right one by then.
+            if matches!(answer, Response::Refused(_)) {
+                // Drop the connection, so that the next operation can find a new primary.
                 return Ok(answer);
             }
             self.idle.insert(address, connection);
             address = match answer {
-                Answer::Redirected(other) => other,
+                Response::Redirected(other) => other,
                 answer => return Ok(answer),
             };
             *is_sent = false;
         }
-        Ok(Answer::Refused(format!("redirected {MOST_REDIRECTS} times, and then to {address}")))
+        Ok(Response::Refused(format!("redirected {MAX_REDIRECTS} times, and then to {address}")))
     }
 
     async fn connection(&mut self, address: &str) -> Result<P::Connection, String> {
@@ -215,20 +215,21 @@ impl<P: RegisterProtocol> RegisterClient<P> {
 }
 
 pub(crate) async fn tcp(address: &str) -> Result<TcpStream, String> {
-    let connected = tokio::time::timeout(CONNECTS_WITHIN, TcpStream::connect(address)).await;
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
     let stream = connected.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
     let stream = stream.map_err(|error| format!("{address}: {error}"))?;
-    // A request must not wait for the acknowledgement of the one before it.
+    // Disable Nagle's algorithm, which would delay requests.
     stream.set_nodelay(true).map_err(|error| format!("{address}: {error}"))?;
     Ok(stream)
 }
 
-/// The value that a node returned as text. What is not an integer was not written by a client. It stays as it is, so that the checker finds it.
+/// Parses a value returned as text. Clients write only integers; anything else is kept as a string, so that the checker reports
+/// it.
 pub(crate) fn decode(text: &str) -> Value {
     text.parse().map_or_else(|_| Value::from(text), Value::Int)
 }
 
-/// An error as the history has it.
+/// Builds the history value `[:name "detail"]`.
 pub(crate) fn error(name: &str, detail: &str) -> Value {
     Value::vector(vec![Value::keyword(name), Value::from(detail)])
 }

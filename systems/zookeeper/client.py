@@ -1,4 +1,4 @@
-"""A client of ZooKeeper for Labrys (docs/clients.md): a node of its tree for each key."""
+"""Labrys client for ZooKeeper (docs/clients.md), with one znode per key."""
 import json, socket, struct, sys
 
 address, port, reads = sys.argv[1], int(sys.argv[2]), sys.argv[3]
@@ -10,7 +10,7 @@ def text(value):
     return struct.pack("!i", len(data)) + data
 
 class Session:
-    """As much of ZooKeeper's protocol as one request at a time needs."""
+    """A minimal implementation of the ZooKeeper protocol: one request at a time."""
     def __init__(self, timeout):
         self.socket = socket.create_connection((address, port), 0.5)
         self.socket.settimeout(timeout)
@@ -31,7 +31,7 @@ class Session:
         return body
 
     def call(self, kind, body):
-        """The error code and the rest of the reply."""
+        """Sends a request and returns the error code and the rest of the reply."""
         self.count += 1
         self.send(struct.pack("!ii", self.count, kind) + body)
         while True:
@@ -41,7 +41,7 @@ class Session:
                 return code, reply[16:]
 
 def get(session, path):
-    """The value and its version."""
+    """Returns the value and its version."""
     code, reply = session.call(GET, text(path) + b"\0")
     if code == NO_NODE:
         return None, None
@@ -51,12 +51,12 @@ def get(session, path):
     return int(reply[4:4 + length]), struct.unpack("!i", reply[4 + length + 32:4 + length + 36])[0]
 
 def create(session, path, value):
-    """The error code."""
+    """Creates a znode and returns the error code."""
     anyone = struct.pack("!ii", 1, 31) + text("world") + text("anyone")
     return session.call(CREATE, text(path) + text(value) + anyone + struct.pack("!i", 0))[0]
 
 def change(session, path, value, version=-1):
-    """The error code; any version if it is -1."""
+    """Sets a znode's data and returns the error code. Version -1 matches any version."""
     return session.call(SET, text(path) + text(value) + struct.pack("!i", version))[0]
 
 def perform(session, f, key, value):
@@ -74,16 +74,16 @@ def perform(session, f, key, value):
     else:
         found, version = get(session, path)
         if found != value[0]:
-            # This read may be stale, so it proves nothing about the present value.
+            # This read may be stale, so a mismatch proves nothing about the current value.
             return {"type": "fail", "error": "another value"}
-        # Not with any version: another client may have written since.
+        # Condition on the version, because another client may have written since the read.
         code = create(session, path, value[1]) if found is None else change(session, path, value[1], version)
     if code == 0:
         return {"type": "ok"}
     return {"type": "fail" if code in (BAD_VERSION, NO_NODE, NODE_EXISTS) else "info", "error": f"error {code}"}
 
 def mode():
-    """What the server says that it is: `leader`, `follower`, or nothing."""
+    """Returns the server's mode: `leader`, `follower`, or None."""
     connection = socket.create_connection((address, port), 0.5)
     connection.sendall(b"srvr")
     lines = connection.makefile().read().splitlines()

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use labrys_history::{Text, Value};
 use thiserror::Error;
 
-/// An operation to be carried out.
+/// An operation for a client to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
     /// The function: `read`, `write`, `cas`, …
@@ -18,36 +18,36 @@ pub struct Op {
 }
 
 impl Op {
-    /// An operation without a key.
+    /// Creates an operation without a key.
     pub fn new(f: impl Into<Text>, value: Value) -> Op {
         Op { f: f.into(), key: None, value }
     }
 
-    /// The same operation on `key`.
+    /// Sets the operation's key.
     pub fn on_key(self, key: Value) -> Op {
         Op { key: Some(key), ..self }
     }
 }
 
-/// How an operation ended, as far as the client knows.
+/// The outcome of an operation, as far as the client knows.
 ///
 /// `Fail` is a promise: the operation has not happened and never will. Where a client cannot promise that, it says
 /// `Info`; a wrong `Fail` makes a correct system look broken, a needless `Info` only makes the checker's work harder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "an error says why")]
+#[allow(missing_docs, reason = "`error` is the reason")]
 pub enum Outcome {
-    /// It happened, with this result.
+    /// The operation took effect, with this result.
     Ok(Value),
-    /// It did not happen.
+    /// The operation did not take effect and never will.
     Fail { error: Value },
-    /// Unknown.
+    /// The outcome is unknown.
     Info { error: Value },
 }
 
-/// A client could not be opened. Not an operation: nothing has been sent.
+/// A client could not be opened. No operation was sent.
 #[derive(Debug, Error)]
-#[error("cannot open a client of process {process} at {address}: {detail}")]
-#[allow(missing_docs, reason = "its message says what they are")]
+#[error("cannot open a client for process {process} at {address}: {detail}")]
+#[allow(missing_docs, reason = "the error message documents the fields")]
 pub struct OpenError {
     pub process: u64,
     pub address: String,
@@ -57,27 +57,28 @@ pub struct OpenError {
 /// One process's connection to the system. Operations come one at a time.
 #[async_trait]
 pub trait Client: Send {
-    /// Carries out `op`. Ends by itself within `timeout` with `Info` or `Fail`; the interpreter gives up a little later
-    /// with `Info` and drops the client, in whatever state it is.
+    /// Executes `op`. Must return within `timeout`, with `Info` or `Fail` if necessary. Shortly after that, the interpreter
+    /// records `Info` and drops the client.
     async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome;
 
-    /// Ends the connection in an orderly way. Dropping a client must be safe, too.
+    /// Closes the connection gracefully. Dropping a client must be safe too.
     async fn close(self: Box<Self>);
 }
 
 /// Opens clients.
 #[async_trait]
 pub trait ClientFactory: Send + Sync {
-    /// A client of `process`, which is bound to the node at position `node` of the cluster (its first choice, from which
-    /// it may go on to others if the system's clients do).
+    /// Opens a client for `process`, bound to the node with index `node`. The client may move on to other nodes if the system's
+    /// own clients do.
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError>;
 
-    /// Whether the clients have operations with this function. A workload leaves out those that it can do without.
+    /// Returns whether the clients support the function `f`. Workloads omit optional functions that are unsupported.
     fn offers(&self, _f: &str) -> bool {
         true
     }
 
-    /// How often all clients together have sent a write again although an earlier attempt may have taken effect. `None` if they do not say.
+    /// Returns how often clients retried a write whose earlier attempt may have taken effect, or `None` if they do not count
+    /// this.
     fn retried_writes(&self) -> Option<u64> {
         None
     }

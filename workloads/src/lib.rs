@@ -1,13 +1,12 @@
-//! What clients do: generators (pure), the [`Client`] trait, and workloads, which are a generator, the operations that clients must have, and
-//! the name of the model that checks the history. The clients of systems are in `labrys-systems`.
+//! Generators, the [`Client`] trait, and workloads. A workload is a generator, the operations that a client must support, and the
+//! name of the model that checks the history. Clients for specific systems are in `labrys-systems`.
 //!
-//! Knows nothing of faults and hosts. A nemesis operation is an operation like any other here: what its value means is
-//! the affair of whoever gave it to the generator.
+//! This crate knows nothing about faults or hosts: nemesis operations are opaque values here.
 //!
-//! - [`generator`]: what to do next, as state machines without clock, threads or clients;
-//! - [`testing`]: a simulated clock and simulated clients for generators, for our tests and those of users;
-//! - [`client`]: the interface to any system; [`clients`]: programs of the user, and clients for tests;
-//! - [`WORKLOADS`]: the table of workloads; each is a file in `workloads/`.
+//! - [`generator`]: pure state machines that produce operations.
+//! - [`testing`]: a simulated interpreter for testing generators.
+//! - [`client`]: the interface to a system under test. [`clients`] has external programs and test clients.
+//! - [`WORKLOADS`]: the table of workloads, which are defined in `workloads/`.
 
 pub mod client;
 pub mod clients;

@@ -1,7 +1,7 @@
 //! A simulated interpreter for generators: no threads, no clients, no real time.
 //!
-//! For tests of generators and workloads, ours and those of users: say how long operations take and how they end, and get
-//! the history that comes of it. It simulates no system: the one with networks, disks and faults is a testbed of the harness.
+//! For testing generators and workloads: specify each operation's latency and outcome, and get the resulting history. No system
+//! is simulated here; `labrys-simulation` simulates networks, disks and faults.
 //!
 //! ```
 //! use labrys_history::Value;
@@ -22,54 +22,54 @@ use labrys_seed::Seed;
 use crate::generator::{Generator, Invocation, Peek, Thread, Threads};
 use crate::{Op, Outcome};
 
-/// How a simulated operation goes.
+/// The latency and outcome of a simulated operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// How long after its invocation it completes.
+    /// Time from invocation to completion.
     pub latency_ns: u64,
-    /// How it ends. The nemesis's operations become `info` whatever this says.
+    /// The outcome. Ignored for nemesis operations, which are always `info`.
     pub outcome: Outcome,
 }
 
 impl Reply {
-    /// `ok` with the operation's own value.
+    /// Returns an `ok` reply that echoes the operation's value.
     pub fn ok(op: &Op, latency_ns: u64) -> Reply {
         Reply { latency_ns, outcome: Outcome::Ok(op.value.clone()) }
     }
 
-    /// `info` because of a time-out.
+    /// Returns an `info` reply with the error `timeout`.
     pub fn info(latency_ns: u64) -> Reply {
         Reply { latency_ns, outcome: Outcome::Info { error: Value::keyword("timeout") } }
     }
 
-    /// `fail` for no particular reason.
+    /// Returns a `fail` reply with the error `refused`.
     pub fn fail(latency_ns: u64) -> Reply {
         Reply { latency_ns, outcome: Outcome::Fail { error: Value::keyword("refused") } }
     }
 }
 
-/// How a simulation ended.
+/// Why a simulation stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The generator was exhausted and everything had completed.
+    /// The generator was exhausted and all operations had completed.
     Exhausted,
-    /// The generator was pending with nothing in flight: it would wait for ever.
+    /// Deadlock: the generator was pending with nothing in flight.
     Stuck,
-    /// The limit of operations was reached.
+    /// The operation limit was reached.
     OperationLimit,
 }
 
-/// What came of a simulation.
+/// The result of a simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Simulated {
     /// The history.
     pub events: Vec<Event>,
-    /// How it ended.
+    /// Why the simulation stopped.
     pub end: End,
 }
 
 impl Simulated {
-    /// The invocations, in order; those of the nemesis are the first of each pair of events of it.
+    /// Returns the invocations in order. For the nemesis, these are the first of each pair of `info` events.
     pub fn invocations(&self) -> impl Iterator<Item = &Event> {
         let mut nemesis_open = false;
         self.events.iter().filter(move |event| match &event.process {
@@ -82,7 +82,7 @@ impl Simulated {
     }
 }
 
-/// A simulated set of threads. By default every operation takes 1 ms and ends `ok`.
+/// A simulated interpreter. By default every operation takes 1 ms and completes as `ok`.
 pub struct Simulation {
     client_count: usize,
     seed: Seed,
@@ -91,7 +91,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// With `client_count` client threads and a nemesis.
+    /// Creates a simulation with `client_count` client threads and a nemesis.
     pub fn new(client_count: usize) -> Simulation {
         Simulation {
             client_count,
@@ -101,27 +101,27 @@ impl Simulation {
         }
     }
 
-    /// With this seed for the choice of threads.
+    /// Sets the seed that picks threads.
     pub fn seed(self, seed: Seed) -> Simulation {
         Simulation { seed, ..self }
     }
 
-    /// Ends after so many operations (a million otherwise).
+    /// Sets the maximum number of operations. Defaults to one million.
     pub fn operation_limit(self, operation_limit: u64) -> Simulation {
         Simulation { operation_limit, ..self }
     }
 
-    /// Operations go as `reply` says.
+    /// Sets the function that determines each operation's latency and outcome.
     pub fn reply(self, reply: impl FnMut(&Invocation) -> Reply + 'static) -> Simulation {
         Simulation { reply: Box::new(reply), ..self }
     }
 
-    /// Every operation ends `ok` after `latency_ns`.
+    /// Makes every operation complete as `ok` after `latency_ns`.
     pub fn latency_ns(self, latency_ns: u64) -> Simulation {
         self.reply(move |invocation| Reply::ok(&invocation.op, latency_ns))
     }
 
-    /// Runs `generator` until it is exhausted. Completions that are due come before invocations of the same moment.
+    /// Runs `generator` until it is exhausted. At equal times, completions come before invocations.
     pub fn run(self, mut generator: impl Generator) -> Simulated {
         let mut run = Run::new(self);
         let end = loop {
@@ -152,7 +152,7 @@ struct Run {
     time_ns: u64,
     threads: Threads,
     taken: u64,
-    /// Completions with their threads, by when they are due, and in the order of invocation.
+    /// Pending completions, ordered by due time and then by invocation.
     in_flight: BTreeMap<(u64, u64), (Thread, Event)>,
     events: Vec<Event>,
 }
@@ -211,7 +211,7 @@ impl Run {
         }
     }
 
-    /// To the next completion or to `wake_ns`, whichever is first.
+    /// Advances the clock to the next completion or to `wake_ns`, whichever is earlier.
     fn sleep_until(&mut self, wake_ns: Option<u64>) {
         let due_ns = self.in_flight.keys().next().map(|(due_ns, _)| *due_ns);
         self.time_ns = due_ns.into_iter().chain(wake_ns).min().unwrap_or(self.time_ns);

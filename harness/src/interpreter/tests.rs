@@ -311,7 +311,7 @@ impl ClientFactory for FlakyFactory {
 #[tokio::test(start_paused = true)]
 async fn a_client_that_cannot_be_opened_fails_the_operation_and_keeps_the_process() {
     let result = Fixture::new(1, FlakyFactory(AtomicU64::new(0))).run(reads(4)).await;
-    let refused = "[:cannot-open \"cannot open a client of process 0 at n1:1: refused\"]";
+    let refused = "[:cannot-open \"cannot open a client for process 0 at n1:1: refused\"]";
     let expected = [
         line("0", "invoke", ""),
         line("0", "fail", refused),

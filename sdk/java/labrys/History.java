@@ -8,20 +8,20 @@ import java.util.ArrayDeque;
 import java.util.Collection;
 import java.util.stream.Collectors;
 
-/** Records the operations of a test for `labrys check`, each event at once. docs/recording.md explains it. */
+/** Records the operations of a test for `labrys check`. Events are written unbuffered. See docs/recording.md. */
 public final class History {
     private final FileOutputStream file;
     private final long start = System.nanoTime();
-    /** The processes of a thread that have no open operation. */
+    /** Idle process IDs of the current thread. */
     private final ThreadLocal<ArrayDeque<Integer>> free = ThreadLocal.withInitial(ArrayDeque::new);
     private int processes;
 
-    /** Begins a history in a new file. */
+    /** Starts a history in a new file. */
     public History(String path) throws IOException {
         file = new FileOutputStream(path);
     }
 
-    /** Records the invocation of f. The key is null if there is only one object, the value if there is no argument. */
+    /** Records the invocation of f. Pass a null key if there is only one object, and a null value if there is no argument. */
     public synchronized Operation operation(String f, Object key, Object value) {
         Integer process = free.get().poll();
         String name = ",\"f\":" + json(f) + (key == null ? "" : ",\"key\":" + json(key));
@@ -30,7 +30,7 @@ public final class History {
         return operation;
     }
 
-    /** An operation that has begun. Only its first completion counts. */
+    /** An in-flight operation. Only its first completion is recorded. */
     public final class Operation implements AutoCloseable {
         private final int process;
         private final String name;
@@ -41,13 +41,13 @@ public final class History {
             this.name = name;
         }
 
-        /** Records that the operation happened, with its result. */
+        /** Records that the operation succeeded with the given result. */
         public void ok(Object result) { complete("ok", result); }
 
-        /** Promises that the operation did not happen, and never will. */
+        /** Records that the operation did not take effect and never will. */
         public void fail() { complete("fail", null); }
 
-        /** Without ok or fail, the outcome is unknown: the operation may have happened, or may still happen. */
+        /** Records an unknown outcome, unless ok or fail was called: the operation may still take effect. */
         @Override public void close() { complete("info", null); }
 
         private void complete(String kind, Object value) {
@@ -59,7 +59,7 @@ public final class History {
             }
         }
 
-        /** The caller has the lock, so the order of the lines is the order of the events. */
+        /** The caller must hold the lock, which keeps lines in event order. */
         private void record(String kind, Object value) {
             String event = "{\"time_ns\":" + (System.nanoTime() - start) + ",\"process\":" + process
                 + ",\"kind\":\"" + kind + "\"" + name + ",\"value\":" + json(value) + "}\n";

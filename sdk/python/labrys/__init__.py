@@ -1,4 +1,4 @@
-"""Records the operations of a test for `labrys check`. docs/recording.md explains it."""
+"""Records the operations of a test for `labrys check`. See docs/recording.md."""
 
 import itertools
 import json
@@ -8,7 +8,7 @@ import weakref
 
 
 class History:
-    """A history in a new file. Each event is written at once, so a crash loses none."""
+    """Records operations to a new file. Events are written unbuffered, so a process crash loses none."""
 
     def __init__(self, path):
         self._file = open(path, "wb", buffering=0)
@@ -19,16 +19,16 @@ class History:
         self._thread = _Thread()
 
     def operation(self, f, key=None, value=None):
-        """The context of one operation. If an exception leaves it, the outcome is unknown."""
+        """Returns a context manager that records one operation. If its block raises, the outcome is unknown."""
         return Operation(self, f, key, value)
 
     def _record(self, operation, kind):
-        # With its value, a failed cas would say that it found another one.
+        # With its value, a failed cas would be read as a mismatch.
         value = None if kind == "fail" else operation.value
         event = {"process": operation._process, "kind": kind, "f": operation._f, "value": value}
         if operation._key is not None:
             event["key"] = operation._key
-        with self._lock:  # The order of the lines is the order of the events.
+        with self._lock:  # Keeps lines in event order.
             event["time_ns"] = time.monotonic_ns() - self._start
             self._file.write(_line(event))
 
@@ -42,25 +42,25 @@ def _line(event):
 
 
 class _Thread(threading.local):
-    """The processes of a thread without an open operation: at most one, unless the thread runs asynchronous tasks."""
+    """Idle process IDs of the current thread: at most one, unless the thread runs asynchronous tasks."""
 
     def __init__(self):
         self.free = []
 
 
 class Operation:
-    """An operation. `value` is its argument until you set it to the result."""
+    """An in-flight operation. Set `value` to record a result other than the argument."""
 
     def __init__(self, history, f, key, value):
         self._history, self._f, self._key, self.value = history, f, key, value
         self._outcome = "ok"
 
     def fail(self):
-        """Promises that the operation did not happen, and never will."""
+        """Records that the operation did not take effect and never will."""
         self._outcome = "fail"
 
     def unknown(self):
-        """Says that the operation may have happened, or may still happen, e.g. after a timeout."""
+        """Records that the operation may have taken effect or may do so later, e.g. after a timeout."""
         self._outcome = "info"
 
     def __enter__(self):
@@ -73,5 +73,5 @@ class Operation:
         if exception is not None and self._outcome == "ok":
             self._outcome = "info"
         self._history._record(self, self._outcome)
-        if self._outcome != "info":  # Otherwise it may still happen, and the thread continues as a new process.
+        if self._outcome != "info":  # After an unknown outcome, the thread continues as a new process.
             self._history._thread.free.append(self._process)

@@ -1,8 +1,8 @@
-//! [`Client`]: as much of etcd's interface as Labrys uses.
+//! A minimal gRPC client for etcd.
 //!
-//! Its messages are written by hand, because a compiler of `.proto` files takes longer to build than this package. The tags are those of
-//! `api/etcdserverpb/rpc.proto` and `api/mvccpb/kv.proto` of etcd. Fields that are not used are left out: they have their defaults in requests, and
-//! are skipped in answers.
+//! The messages are written by hand, because a `.proto` compiler takes longer to build than this crate. Tags follow etcd's
+//! `api/etcdserverpb/rpc.proto` and `api/mvccpb/kv.proto`. Unused fields are omitted: they take their defaults in requests and
+//! are skipped in responses.
 
 use bytes::Bytes;
 use hyper::http::uri::PathAndQuery;
@@ -18,12 +18,12 @@ use super::with_cause;
 pub struct Client(Grpc<Channel>);
 
 impl Client {
-    /// A client that uses this channel.
+    /// Creates a client on `channel`.
     pub fn new(channel: Channel) -> Client {
         Client(Grpc::new(channel))
     }
 
-    /// The value of a key; `None`: the key does not exist. A serializable read is answered by the node alone, and may be stale.
+    /// Returns the value of `key`, or `None` if it does not exist. A serializable read is served locally and may be stale.
     pub async fn get(&mut self, key: Bytes, serializable: bool) -> Result<Option<Bytes>, Status> {
         let request = RangeRequest { key, serializable };
         let answer: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
@@ -35,7 +35,7 @@ impl Client {
         self.call("/etcdserverpb.KV/Put", PutRequest { key, value }).await
     }
 
-    /// Sets the value of a key if it has the expected one; `None`: if the key does not exist. Returns whether it did.
+    /// Sets `key` to `new` if its value is `expected`, where `None` means absent. Returns whether the comparison succeeded.
     pub(super) async fn compare_and_set(
         &mut self,
         key: Bytes,
@@ -51,7 +51,7 @@ impl Client {
         self.call("/etcdserverpb.Maintenance/Status", ()).await
     }
 
-    /// The hash of all keys and values at a revision.
+    /// Returns the hash of all keys and values at `revision`.
     pub(super) async fn hash(&mut self, revision: i64) -> Result<HashKvResponse, Status> {
         self.call("/etcdserverpb.Maintenance/HashKV", HashKvRequest { revision }).await
     }
@@ -104,7 +104,7 @@ struct TxnRequest {
     success: Vec<RequestOp>,
 }
 
-/// That a key has this version, or this value. The version of a key that does not exist is 0.
+/// A condition on a key's version or value. A missing key has version 0.
 #[derive(Message)]
 struct Compare {
     #[prost(int32, tag = "2")]
@@ -117,7 +117,7 @@ struct Compare {
     value: Option<Bytes>,
 }
 
-/// The numbers of `CompareTarget`.
+/// Values of the `CompareTarget` enum.
 const VERSION: i32 = 0;
 const VALUE: i32 = 3;
 
@@ -146,7 +146,7 @@ struct TxnResponse {
 pub(super) struct StatusResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// 0: none.
+    /// 0 if there is no leader.
     #[prost(uint64, tag = "4")]
     pub leader: u64,
     #[prost(uint64, tag = "6")]
@@ -179,7 +179,7 @@ pub(super) struct HashKvResponse {
 mod tests {
     use super::*;
 
-    /// The bytes are what `protoc` makes of etcd's definitions.
+    /// The expected bytes were produced by `protoc` from etcd's definitions.
     #[test]
     fn messages_have_the_tags_of_etcd() {
         let cas = |expected| {

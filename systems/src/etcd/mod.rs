@@ -1,4 +1,4 @@
-//! The protocol of etcd, version 3 (gRPC): clients of registers, and the status of nodes.
+//! Register client and node status for the etcd v3 gRPC API.
 //!
 //! | f | call | `ok` with | `fail` with `precondition-failed` if |
 //! | --- | --- | --- | --- |
@@ -6,7 +6,7 @@
 //! | `write` | put | the argument | never |
 //! | `cas` | transaction; an expected nil: the key must not exist | the argument | the key had another value |
 //!
-//! A client talks to one node only. What is `fail`, and what `info`: see `is_definite`.
+//! A client talks to a single node. `is_definite` lists the errors that are `fail`.
 
 mod client;
 
@@ -22,17 +22,17 @@ use serde::Deserialize;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use crate::registers::{Answer, CONNECTS_WITHIN, RegisterProtocol, decode};
+use crate::registers::{Response, CONNECT_TIMEOUT, RegisterProtocol, decode};
 
 pub use client::Client;
 
 /// The name of the protocol.
 pub const NAME: &str = "etcd";
 
-/// A channel to the node at `address`.
+/// Opens a channel to the node at `address`, optionally from the local address `from`.
 pub async fn connect(address: &str, from: Option<IpAddr>) -> Result<Channel, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
-    let endpoint = endpoint.tcp_nodelay(true).connect_timeout(CONNECTS_WITHIN).local_address(from);
+    let endpoint = endpoint.tcp_nodelay(true).connect_timeout(CONNECT_TIMEOUT).local_address(from);
     endpoint.connect().await.map_err(|error| format!("{address}: {}", with_cause(&error)))
 }
 
@@ -42,20 +42,20 @@ fn with_cause(error: &dyn std::error::Error) -> String {
         .map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
-/// The settings of clients.
+/// Client settings.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Etcd {
     reads: Reads,
 }
 
-/// How reads are answered.
+/// How reads are served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Reads {
     #[default]
     Linearizable,
-    /// By the node that is asked. They may be stale.
+    /// Served locally by the contacted node, and possibly stale.
     Serializable,
 }
 
@@ -67,10 +67,10 @@ impl RegisterProtocol for Etcd {
         connect(address, None).await.map(Client::new)
     }
 
-    async fn perform(&self, client: &mut Client, key: &str, op: &RegisterOp) -> Result<Answer, String> {
+    async fn perform(&self, client: &mut Client, key: &str, op: &RegisterOp) -> Result<Response, String> {
         self.ask(client, Bytes::copy_from_slice(key.as_bytes()), op).await.or_else(|status| {
             let detail = format!("{:?}: {}", status.code(), status.message());
-            if is_definite(&status) { Ok(Answer::Refused(detail)) } else { Err(detail) }
+            if is_definite(&status) { Ok(Response::Refused(detail)) } else { Err(detail) }
         })
     }
 
@@ -79,8 +79,8 @@ impl RegisterProtocol for Etcd {
     }
 }
 
-/// Whether etcd refuses with this before it proposes anything (`api/v3rpc/rpctypes/error.go` and `server/v3_server.go` of etcd). After any
-/// other error a write may still happen.
+/// Returns whether etcd reports `status` before it proposes anything (see `api/v3rpc/rpctypes/error.go` and
+/// `server/v3_server.go`). After any other error a write may still take effect.
 fn is_definite(status: &Status) -> bool {
     match status.code() {
         Code::InvalidArgument => true,
@@ -92,20 +92,20 @@ fn is_definite(status: &Status) -> bool {
 }
 
 impl Etcd {
-    async fn ask(&self, client: &mut Client, key: Bytes, op: &RegisterOp) -> Result<Answer, Status> {
+    async fn ask(&self, client: &mut Client, key: Bytes, op: &RegisterOp) -> Result<Response, Status> {
         Ok(match op {
             RegisterOp::Read => {
                 let found = client.get(key, self.reads == Reads::Serializable).await?;
-                Answer::Done(found.map_or(Value::Nil, |value| decode(&String::from_utf8_lossy(&value))))
+                Response::Done(found.map_or(Value::Nil, |value| decode(&String::from_utf8_lossy(&value))))
             }
             RegisterOp::Write(value) => {
                 client.put(key, encode(value)).await?;
-                Answer::Done(Value::Nil)
+                Response::Done(Value::Nil)
             }
             RegisterOp::CompareAndSet { expected, new } => {
                 let expected = (*expected != Value::Nil).then(|| encode(expected));
                 let has_succeeded = client.compare_and_set(key, expected, encode(new)).await?;
-                if has_succeeded { Answer::Done(Value::Nil) } else { Answer::OtherValue }
+                if has_succeeded { Response::Done(Value::Nil) } else { Response::Mismatch }
             }
         })
     }
@@ -115,7 +115,7 @@ fn encode(value: &Value) -> Bytes {
     Bytes::from(value.to_string())
 }
 
-/// Asks a node for its status. Positions are revisions of the store, which all nodes count alike.
+/// Polls a node's status. Log positions are store revisions, which are the same on all nodes.
 struct Source {
     address: String,
     from: Option<IpAddr>,
@@ -145,10 +145,10 @@ impl Source {
         let header = status.header.unwrap_or_default();
         let revision = u64::try_from(header.revision).unwrap_or(0);
         let digest = match digest_at.map(i64::try_from) {
-            // An error means that the node has not come so far.
+            // An error means that the node has not reached this revision.
             Some(Ok(revision)) => {
                 let hashed = client.hash(revision).await.ok();
-                // Hashes of nodes that have compacted differently cannot be compared.
+                // Hashes are not comparable between nodes that compacted at different revisions.
                 hashed.filter(|found| found.compact_revision <= 0).map(|found| format!("{:08x}", found.hash))
             }
             _ => None,
@@ -156,7 +156,7 @@ impl Source {
         let leader = (status.leader != 0).then_some(status.leader);
         Ok(NodeStatus {
             member: header.member_id,
-            // Its term is that of the last applied entry, and lags behind the leader: not to be compared.
+            // The node's term is that of its last applied entry and lags behind the leader's, so it is not comparable.
             term: 0,
             leader,
             newest_term_led: leader.map_or(0, |_| status.raft_term),
@@ -171,10 +171,10 @@ impl Source {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::loopback::{UNSENT, assert_begin, nowhere, outcomes_at};
+    use crate::loopback::{UNSENT, assert_prefixes, unused_address, outcomes_at};
 
     #[test]
-    fn only_what_is_refused_before_a_proposal_is_definite() {
+    fn only_errors_before_a_proposal_are_definite() {
         assert!(is_definite(&Status::resource_exhausted("etcdserver: too many requests")));
         assert!(!is_definite(&Status::unavailable("etcdserver: request timed out")));
         assert!(!is_definite(&Status::unavailable("etcdserver: leader changed")));
@@ -184,13 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn written_values_are_read_back_and_values_that_were_never_written_stay_visible() {
+    fn written_values_round_trip_and_foreign_values_are_preserved() {
         assert_eq!(decode(&String::from_utf8_lossy(&encode(&Value::Int(-3)))), Value::Int(-3));
         assert_eq!(decode("x"), Value::from("x"));
     }
 
     #[tokio::test]
     async fn an_operation_that_could_not_be_sent_is_fail() {
-        assert_begin(&outcomes_at::<Etcd>("", &nowhere().await).await, UNSENT);
+        assert_prefixes(&outcomes_at::<Etcd>("", &unused_address().await).await, UNSENT);
     }
 }

@@ -1,4 +1,4 @@
-//! Accounts: transfers and reads of all balances are transactions. The store has how much more each account has than at the beginning.
+//! Bank operations, run as transactions. Each account stores its difference from the initial balance.
 
 use std::ops::ControlFlow;
 
@@ -9,23 +9,23 @@ use labrys_workloads::bank::{BankOp, balances};
 use labrys_workloads::{Op, Outcome};
 
 use super::client::{Next, key_of};
-use super::transactions::{Access, Change, Transactions, run};
+use super::transactions::{Access, Change, TransactionMode, run};
 
-/// What to do next for an operation on accounts, after the store has given these answers.
-pub(super) fn next(op: &Op, bank_op: BankOp, transactions: Transactions, answers: &[Success]) -> Next {
+/// Returns the next step of a bank operation, given the store's replies so far.
+pub(super) fn next(op: &Op, bank_op: BankOp, transactions: TransactionMode, replies: &[Success]) -> Next {
     let key = |account: &Value| Bytes::from(format!("{}/{account}", String::from_utf8_lossy(&key_of(op))));
     let add = |account: &Value, amount| Access { key: key(account), change: Some(Change::Add(amount)) };
     let accesses = match &bank_op {
         BankOp::Transfer { from, to, amount } => vec![add(from, amount.saturating_neg()), add(to, *amount)],
-        BankOp::Read(beginning) => {
-            beginning.iter().map(|(account, _)| Access { key: key(account), change: None }).collect()
+        BankOp::Read(initial) => {
+            initial.iter().map(|(account, _)| Access { key: key(account), change: None }).collect()
         }
     };
-    match (run(accesses, transactions, answers), bank_op) {
+    match (run(accesses, transactions, replies), bank_op) {
         (ControlFlow::Break(next), _) => next,
-        (ControlFlow::Continue(_), BankOp::Transfer { .. }) => Next::End(Outcome::Ok(op.value.clone())),
-        (ControlFlow::Continue(more), BankOp::Read(beginning)) => {
-            Next::End(Outcome::Ok(balances(beginning, more)))
+        (ControlFlow::Continue(_), BankOp::Transfer { .. }) => Next::Done(Outcome::Ok(op.value.clone())),
+        (ControlFlow::Continue(deltas), BankOp::Read(initial)) => {
+            Next::Done(Outcome::Ok(balances(initial, deltas)))
         }
     }
 }
@@ -41,12 +41,12 @@ mod tests {
     #[test]
     fn a_transfer_changes_two_balances_and_not_their_sum() {
         let entry = |name: &str, value: Value| (Value::from(name), value);
-        let beginning = vec![entry("a", Value::Int(10)), entry("b", Value::Int(10))];
+        let initial = vec![entry("a", Value::Int(10)), entry("b", Value::Int(10))];
         let fields = [("from", Value::from("a")), ("to", Value::from("b")), ("amount", Value::Int(3))];
-        let read = Op::new("read", Value::map(beginning)).on_key(Value::Int(0));
+        let read = Op::new("read", Value::map(initial)).on_key(Value::Int(0));
         let transfer = Op::new("transfer", Value::fields(fields)).on_key(Value::Int(0));
         let mut store = Store::new(Defects::NONE);
-        let ways = [Transactions::AtOnce, Transactions::Interactive(Isolation::Serializable)];
+        let ways = [TransactionMode::OneShot, TransactionMode::Interactive(Isolation::Serializable)];
         for (moved, way) in [3, 6].into_iter().zip(ways) {
             assert_eq!(store.run(transfer.clone(), way), Outcome::Ok(transfer.value.clone()));
             let now = vec![entry("a", Value::Int(10 - moved)), entry("b", Value::Int(10 + moved))];

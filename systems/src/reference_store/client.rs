@@ -1,4 +1,4 @@
-//! The client of the reference store: one session of its client library per process.
+//! Client for the reference store, with one session of the store's client library per process.
 //!
 //! | f | call | `ok` with | `fail :precondition-failed` if |
 //! | --- | --- | --- | --- |
@@ -8,23 +8,23 @@
 //!
 //! | f | call | `ok` with | `fail :lease-unknown` if |
 //! | --- | --- | --- | --- |
-//! | `grant` | grant a lease | the lease and its time to live | never; `fail :too-many-leases` if there are too many |
-//! | `put` | put with a lease | the argument | there is no such lease (any more) |
+//! | `grant` | grant a lease | the lease ID and its TTL | never; `fail :too-many-leases` if there are too many |
+//! | `put` | put with a lease | the argument | the lease has ended or never existed |
 //! | `keep-alive` | renew a lease | the argument | likewise |
 //! | `revoke` | revoke a lease | the argument | likewise |
 //!
-//! `add` and `enqueue` append an element to a list, `increment` adds to a number, and `generate` adds 1 and returns the sum, each in one step.
-//! `dequeue` gets a list, and compares-and-sets it to the rest; `fail :conflict` if it has changed in between.
+//! `add` and `enqueue` append to a list, `increment` adds to a number, and `generate` adds 1 and returns the result, each
+//! atomically. `dequeue` reads the list and compare-and-sets it to its tail; it is `fail :conflict` if the list changed in
+//! between.
 //!
-//! Transactions (`txn`), accounts, insertions of rows, locks and watches may take several requests: see [`super::transactions`], [`super::accounts`],
-//! [`super::rows`], [`super::locks`] and [`super::watches`].
+//! Transactions (`txn`), bank operations, row insertions, locks and watches may take several requests: see
+//! [`super::transactions`], [`super::accounts`], [`super::rows`], [`super::locks`] and [`super::watches`].
 //!
-//! Any other error is `[:name "detail"]`, where the name is that of the library's table of errors, and it is `fail` only if
-//! the library says that it is definite. `systems/labrys-store/client-errors.md` has the whole table, and a test per
-//! row.
+//! Any other error is `[:name "detail"]`, named as in the client library, and is `fail` only if the library reports it as
+//! definite. `systems/labrys-store/client-errors.md` has the full table, which a test checks row by row.
 //!
-//! Keys are stored as EDN text, values as decimal integers or, by `send`, as the texts that they are, and lists as their elements with a space behind
-//! each.
+//! Keys are stored as EDN text, and values as decimal integers or, for `send`, as raw strings. Each element of a list is followed
+//! by a space.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -54,23 +54,22 @@ use labrys_workloads::{Client, ClientFactory, Op, OpenError, Outcome};
 use super::accounts;
 use super::locks;
 use super::rows;
-use super::transactions::{self, Transactions};
-use super::watches::{self, Watching};
+use super::transactions::{self, TransactionMode};
+use super::watches::{self, PendingWatch};
 use crate::registers::{self, error};
 
 /// Opens sessions with the store.
 ///
-/// Their ids are functions of the run's seed, like everything else that is random in a run. The n-th opening of a process
-/// (of a thread, that is, and its generation: no two share a process) has an id of its own. They are unique in the life of a
-/// cluster because every run has a cluster of its own; two runs of one seed against one cluster would share sessions, and
-/// the second would have its writes answered by the first's.
+/// Session IDs derive from the run's seed, and are distinct for each opening of each process. They are unique within a cluster
+/// only because every run has its own cluster. Two runs with the same seed against one cluster would share sessions, and the
+/// second run's writes would be deduplicated against the first's.
 pub(super) struct Sessions {
     addresses: Vec<String>,
     options: ClientOptions,
-    /// The level that transactions must satisfy; empty: strict serializability.
+    /// The requested isolation level. Empty means strict serializability.
     consistency: String,
     sessions: Seed,
-    /// How often each process has been opened.
+    /// Number of times that each process has been opened.
     openings: Mutex<BTreeMap<u64, u64>>,
     retried_writes: Arc<AtomicU64>,
 }
@@ -98,8 +97,8 @@ impl Sessions {
     }
 }
 
-/// The session of an opening of a process, counted from 0. The halves are bijections of the two ([`Seed::fork_index`]), so no two
-/// are alike.
+/// Returns the session ID for the `opening`-th opening of `process`, counted from 0. Each half of the ID is a bijection of one
+/// argument ([`Seed::fork_index`]), so IDs never collide.
 pub fn session_of(sessions: Seed, process: u64, opening: u64) -> u128 {
     let of_process = sessions.fork("process").fork_index(process);
     let of_opening = sessions.fork("opening").fork_index(opening);
@@ -108,14 +107,13 @@ pub fn session_of(sessions: Seed, process: u64, opening: u64) -> u128 {
 
 #[async_trait]
 impl ClientFactory for Sessions {
-    /// Connects to nothing yet: the library does so with the first operation, and an operation that could not be sent is
-    /// `fail`.
+    /// The library connects lazily, so a connection error becomes a `fail` of the first operation.
     async fn open(&self, process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
         let options = ClientOptions { session: Some(self.next_session(process)), ..self.options.clone() };
         let session = StoreClient::connect(self.addresses.clone(), node, options).map_err(|error| {
             OpenError { process, address: error.address.clone(), detail: error.to_string() }
         })?;
-        let transactions = Transactions::of_client(process, &self.consistency);
+        let transactions = TransactionMode::for_client(process, &self.consistency);
         let (nodes, retried_writes) = (self.addresses.clone(), Arc::clone(&self.retried_writes));
         Ok(Box::new(LabrysStoreClient { session, transactions, nodes, node, retried_writes }))
     }
@@ -127,11 +125,11 @@ impl ClientFactory for Sessions {
 
 struct LabrysStoreClient {
     session: StoreClient,
-    transactions: Transactions,
+    transactions: TransactionMode,
     nodes: Vec<String>,
-    /// The one that it prefers.
+    /// Index of the preferred node.
     node: usize,
-    /// Of all clients of the run.
+    /// Shared by all clients of the run.
     retried_writes: Arc<AtomicU64>,
 }
 
@@ -143,10 +141,10 @@ impl Client for LabrysStoreClient {
         loop {
             let left = timeout.saturating_sub(began.elapsed());
             match next {
-                Next::End(outcome) => return outcome,
-                Next::Ask(request) => {
+                Next::Done(outcome) => return outcome,
+                Next::Send(request) => {
                     let before = self.session.retried_writes();
-                    next = execution.answered(self.session.perform(request, left).await);
+                    next = execution.on_reply(self.session.perform(request, left).await);
                     self.retried_writes.fetch_add(self.session.retried_writes() - before, Ordering::Relaxed);
                 }
                 Next::Watch(watching) => {
@@ -157,85 +155,86 @@ impl Client for LabrysStoreClient {
     }
 
     async fn close(self: Box<Self>) {
-        // A session ends by being dropped; the store forgets it after a while.
+        // Dropping the session is enough: the store expires it.
     }
 }
 
-/// What a client does next for an operation.
+/// The next step of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Ask the store for this.
-    Ask(Request),
-    /// Watch until [`Watching::told`] says how the operation ends.
-    Watch(Watching),
-    /// Nothing: the operation has ended.
-    End(Outcome),
+    /// Send this request to the store.
+    Send(Request),
+    /// Watch until [`PendingWatch::receive`] returns an outcome.
+    Watch(PendingWatch),
+    /// The operation has completed.
+    Done(Outcome),
 }
 
-/// An operation on its way: one request after the other. Real and simulated clients differ only in how they send them.
+/// An in-flight operation as a sequence of requests. Real and simulated clients share it, and differ only in how they send the
+/// requests.
 #[derive(Clone, Debug)]
 pub struct Execution {
     op: Op,
-    transactions: Transactions,
-    answers: Vec<Success>,
+    transactions: TransactionMode,
+    replies: Vec<Success>,
 }
 
 impl Execution {
-    /// Begins `op`, and says what to do first.
-    pub fn begin(op: Op, transactions: Transactions) -> (Execution, Next) {
-        let execution = Execution { op, transactions, answers: Vec::new() };
+    /// Starts `op` and returns its first step.
+    pub fn begin(op: Op, transactions: TransactionMode) -> (Execution, Next) {
+        let execution = Execution { op, transactions, replies: Vec::new() };
         let next = execution.next_step();
         (execution, next)
     }
 
-    /// What to do after this answer to the last request.
-    pub fn answered(&mut self, answer: Result<Success, ClientError>) -> Next {
+    /// Records the reply to the last request and returns the next step.
+    pub fn on_reply(&mut self, answer: Result<Success, ClientError>) -> Next {
         match answer {
             Ok(success) => {
-                self.answers.push(success);
+                self.replies.push(success);
                 self.next_step()
             }
-            // No operation shows what earlier requests have changed: at most, there is a lease that no client uses.
-            Err(error) => Next::End(error_outcome(&error)),
+            // Only this request decides the outcome. Earlier ones have no visible effect: at most they leave an unused lease.
+            Err(error) => Next::Done(error_outcome(&error)),
         }
     }
 
-    /// A function of the operation and the answers so far.
+    /// Computes the next step from the operation and the replies so far.
     fn next_step(&self) -> Next {
         if let Some(steps) = steps_of(&self.op) {
-            return transactions::next(steps, self.transactions, &self.answers);
+            return transactions::next(steps, self.transactions, &self.replies);
         }
         if let Some(bank_op) = BankOp::parse(&self.op) {
-            return accounts::next(&self.op, bank_op, self.transactions, &self.answers);
+            return accounts::next(&self.op, bank_op, self.transactions, &self.replies);
         }
         if let Some(row) = row_of(&self.op) {
-            return rows::next(&self.op, row, self.transactions, &self.answers);
+            return rows::next(&self.op, row, self.transactions, &self.replies);
         }
         if let Some(lock_op) = LockOp::parse(&self.op) {
-            return locks::next(&self.op, lock_op, &self.answers);
+            return locks::next(&self.op, lock_op, &self.replies);
         }
         if let Some(watch_op) = WatchOp::parse(&self.op) {
-            return watches::next(&self.op, watch_op, &self.answers);
+            return watches::next(&self.op, watch_op, &self.replies);
         }
         if *self.op.f == *DEQUEUE {
-            return dequeue(&self.op, &self.answers);
+            return dequeue(&self.op, &self.replies);
         }
-        match self.answers.first() {
-            Some(success) => Next::End(outcome_of(&self.op, success)),
-            None => request_of(&self.op).map_or_else(Next::End, Next::Ask),
+        match self.replies.first() {
+            Some(success) => Next::Done(outcome_of(&self.op, success)),
+            None => request_of(&self.op).map_or_else(Next::Done, Next::Send),
         }
     }
 }
 
-/// The key of an operation as it is stored; empty if it has none.
+/// Returns the stored form of the operation's key, or empty bytes if it has none.
 pub(super) fn key_of(op: &Op) -> Bytes {
     Bytes::from(op.key.as_ref().map_or_else(String::new, Value::to_string))
 }
 
-/// What an operation of one request asks of the store.
+/// Builds the request for a single-request operation.
 ///
 /// # Errors
-/// How it ends if there is nothing to send.
+/// The outcome of an operation that cannot be sent.
 fn request_of(op: &Op) -> Result<Request, Outcome> {
     let key = key_of(op);
     if let Some(op) = LeaseOp::parse(op) {
@@ -262,23 +261,23 @@ fn request_of(op: &Op) -> Result<Request, Outcome> {
     }
 }
 
-/// What to do next to take the first element out of a list, after the store has given these answers.
-fn dequeue(op: &Op, answers: &[Success]) -> Next {
-    let list = match answers {
-        [] => return Next::Ask(Request::Read(Query::Get { key: key_of(op), revision: None })),
+/// Returns the next step of a dequeue, given the store's replies so far.
+fn dequeue(op: &Op, replies: &[Success]) -> Next {
+    let list = match replies {
+        [] => return Next::Send(Request::Read(Query::Get { key: key_of(op), revision: None })),
         [Success::Read(Reading { found: Found::Value(Some(record)), .. }), ..] => record.value.clone(),
-        _ => return Next::End(Outcome::Ok(Value::Nil)),
+        _ => return Next::Done(Outcome::Ok(Value::Nil)),
     };
     let Some(end) = list.iter().position(|byte| *byte == b' ') else {
-        return Next::End(Outcome::Ok(Value::Nil));
+        return Next::Done(Outcome::Ok(Value::Nil));
     };
     let (first, rest) = (decode(&list.slice(..end)), list.slice(end + 1..));
-    match answers.get(1) {
-        None => Next::Ask(Request::Write(Operation::compare_and_set(key_of(op), Some(list), rest))),
+    match replies.get(1) {
+        None => Next::Send(Request::Write(Operation::compare_and_set(key_of(op), Some(list), rest))),
         Some(Success::Written(Written { done: Done::Step(StepResult::NotSwapped { .. }), .. })) => {
-            Next::End(Outcome::Fail { error: Value::keyword("conflict") })
+            Next::Done(Outcome::Fail { error: Value::keyword("conflict") })
         }
-        Some(_) => Next::End(Outcome::Ok(first)),
+        Some(_) => Next::Done(Outcome::Ok(first)),
     }
 }
 
@@ -294,19 +293,19 @@ fn request_of_lease(key: Bytes, op: LeaseOp) -> Result<Request, Outcome> {
     }))
 }
 
-/// How an operation of one request ended.
+/// Returns the outcome of a single-request operation.
 pub(super) fn outcome_of(op: &Op, success: &Success) -> Outcome {
     match success {
         Success::Read(reading) => match &reading.found {
             Found::Value(None) => Outcome::Ok(op.value.clone()),
             Found::Value(record) => Outcome::Ok(decode_record(record.as_ref())),
-            other => unreachable!("the client's logic lets no {other:?} through for the latest value"),
+            other => unreachable!("a read of the latest value cannot return {other:?}"),
         },
         Success::Written(written) => match &written.done {
             Done::Step(StepResult::NotSwapped { .. }) => {
                 Outcome::Fail { error: Value::keyword(PRECONDITION_FAILED) }
             }
-            // An identifier: `increment` has the argument 1.
+            // This is `generate`: an `increment` has a non-nil argument.
             Done::Step(StepResult::Incremented { value }) if op.value.is_nil() => {
                 Outcome::Ok(Value::Int(*value))
             }
@@ -325,10 +324,10 @@ pub(super) fn outcome_of(op: &Op, success: &Success) -> Outcome {
     }
 }
 
-/// A value as it is stored.
+/// Encodes a value for storage.
 ///
 /// # Errors
-/// How the operation ends if it cannot be.
+/// A `fail` outcome if the value is not an integer.
 pub(super) fn encode(value: &Value) -> Result<Bytes, Outcome> {
     match value {
         Value::Int(number) => Ok(Bytes::from(number.to_string())),
@@ -336,33 +335,34 @@ pub(super) fn encode(value: &Value) -> Result<Bytes, Outcome> {
     }
 }
 
-/// The same for an element of a list.
+/// Like [`encode`], for a list element.
 pub(super) fn encode_element(value: &Value) -> Result<Bytes, Outcome> {
     encode(value).map(|bytes| Bytes::from([&bytes[..], b" "].concat()))
 }
 
-/// A stored value. Of what is not an integer only `send` writes some; anything else is shown as the text that it is, so that the
-/// checker finds a value that nobody wrote.
+/// Decodes a stored value. Non-integers are kept as strings: they were either written by `send` or are corrupt, which the checker
+/// must see.
 pub(super) fn decode(bytes: &Bytes) -> Value {
     let text = String::from_utf8_lossy(bytes);
-    // A list whose end is damaged is still a list: a checker of lists refuses a history with anything else.
+    // A list with a corrupt tail must stay a list: the list checker rejects histories that contain other values.
     match text.contains(' ') {
         true => Value::vector(text.split_terminator(' ').map(registers::decode).collect::<Vec<Value>>()),
         false => registers::decode(&text),
     }
 }
 
-/// What a key holds; nil if it does not exist.
+/// Decodes a record's value, or returns nil if the key does not exist.
 pub(super) fn decode_record(record: Option<&Arc<Record>>) -> Value {
     record.map_or(Value::Nil, |record| decode(&record.value))
 }
 
-/// Nothing has been sent.
+/// Returns the `fail` outcome of an operation that had no effect.
 fn unsent(name: &str, detail: String) -> Outcome {
     Outcome::Fail { error: error(name, &detail) }
 }
 
-/// What an error of the library says about the operation. The library decides: it knows of all attempts, and this does not.
+/// Converts a client library error into an outcome. Only the library knows about all attempts, so it decides whether the error is
+/// definite.
 fn error_outcome(failed: &ClientError) -> Outcome {
     let error = error(failed.error.name(), &failed.detail);
     if failed.definite { Outcome::Fail { error } } else { Outcome::Info { error } }

@@ -1,4 +1,4 @@
-//! A test per row of `client-errors.md`, and one against a node that is not there.
+//! Checks each row of `client-errors.md`, and the behavior against unreachable nodes.
 
 use labrys_store::client::AttemptError;
 use tokio::io::AsyncReadExt;
@@ -7,12 +7,12 @@ use labrys_store::machine::Revision;
 use labrys_store::raft::{Defects, LogIndex};
 
 use super::*;
-use crate::loopback::{end_of, endpoints, node, nowhere};
+use crate::loopback::{format_outcome, endpoints, node, unused_address};
 use crate::reference_store::one_replica::Store;
 
 const TABLE: &str = include_str!("../../labrys-store/client-errors.md");
 
-/// The rows of the table for this client: error, whether definite.
+/// Returns each error in the table, and whether it is definite.
 fn rows() -> Vec<(String, bool)> {
     let section = TABLE.split("## ").find(|section| section.starts_with("labrys-store")).expect("a section");
     let rows = section.lines().filter(|line| line.starts_with("| `"));
@@ -33,7 +33,7 @@ fn failed(error: AttemptError) -> ClientError {
 }
 
 #[test]
-fn every_error_of_the_library_has_the_completion_that_its_row_says() {
+fn library_errors_map_to_the_documented_outcomes() {
     let rows = rows();
     for error in AttemptError::ALL {
         let name = format!(":{}", error.name());
@@ -60,7 +60,7 @@ fn every_error_of_the_library_has_the_completion_that_its_row_says() {
         ":unsupported-operation",
         ":unsupported-value",
     ];
-    assert_eq!(rows.len(), AttemptError::ALL.len() + of_this_client.len(), "a row that no error has");
+    assert_eq!(rows.len(), AttemptError::ALL.len() + of_this_client.len(), "the table has an extra row");
     assert!(of_this_client.iter().all(|name| rows.contains(&((*name).to_owned(), true))));
 }
 
@@ -71,7 +71,7 @@ fn a_definite_last_error_after_an_indefinite_one_is_info() {
 }
 
 #[test]
-fn values_come_back_as_they_were_written_and_others_as_text() {
+fn integers_round_trip_and_other_values_decode_as_text() {
     for number in [0, 4, -1, i64::MAX, i64::MIN] {
         assert_eq!(decode(&encode(&Value::Int(number)).expect("an integer")), Value::Int(number));
     }
@@ -97,7 +97,7 @@ fn additions_are_steps_of_the_store() {
     let mut store = Store::new(Defects::NONE);
     let mut run = |f: &str, value: Value, key| {
         let op = Op::new(f, value).on_key(Value::Int(key));
-        match store.run(op, Transactions::AtOnce) {
+        match store.run(op, TransactionMode::OneShot) {
             Outcome::Ok(value) => value.to_string(),
             other => panic!("{other:?}"),
         }
@@ -121,14 +121,14 @@ fn sessions_of(address: &str, seed: u64) -> Sessions {
 }
 
 #[test]
-fn sessions_are_functions_of_seed_process_and_opening_and_none_is_like_another() {
+fn session_ids_are_deterministic_and_unique() {
     let sessions = |seed: u64, processes: &[u64]| -> Vec<u128> {
         let factory = sessions_of("127.0.0.1:1", seed);
         processes.iter().map(|process| factory.next_session(*process)).collect()
     };
     let order = [0, 1, 2, 1, 10, 0, 1, 1 << 40];
     assert_eq!(sessions(7, &order), sessions(7, &order));
-    // Whoever else is opened in between, and when: the second opening of process 1 is what it is.
+    // The ID does not depend on which other processes were opened in between.
     assert_eq!(sessions(7, &[1, 1])[1], sessions(7, &order)[3]);
     let of_many: Vec<u64> = (0..3).flat_map(|_| 0..1000).collect();
     let all: std::collections::BTreeSet<u128> =
@@ -136,10 +136,9 @@ fn sessions_are_functions_of_seed_process_and_opening_and_none_is_like_another()
     assert_eq!(all.len(), 2 * of_many.len());
 }
 
-/// A server that never says anything, and reads until it has seen the session that the seed gives: seven bits in each byte, the lowest
-/// first, and a mark that more follow.
+/// The fake server never replies, and reads until it has seen the expected session ID, encoded as a little-endian varint.
 #[tokio::test]
-async fn the_session_that_is_sent_is_the_seed_s() {
+async fn the_seeded_session_id_is_sent() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("the loopback has free ports");
     let address = listener.local_addr().expect("it is bound").to_string();
     let session = sessions_of(&address, 7).next_session(3);
@@ -148,7 +147,7 @@ async fn the_session_that_is_sent_is_the_seed_s() {
         let (mut connection, _) = listener.accept().await.expect("the client connects");
         let mut bytes = Vec::new();
         while !bytes.windows(expected.len()).any(|window| window == expected) {
-            let count = connection.read_buf(&mut bytes).await.expect("the connection is whole");
+            let count = connection.read_buf(&mut bytes).await.expect("a successful read");
             assert!(count > 0, "the client has hung up after {} bytes without the session", bytes.len());
         }
     });
@@ -160,14 +159,14 @@ async fn the_session_that_is_sent_is_the_seed_s() {
     }
 }
 
-async fn end_at(address: &str, op: &Op) -> String {
+async fn outcome_at(address: &str, op: &Op) -> String {
     let mut client = sessions_of(address, 1).open(0, 0).await.expect("opening connects to nothing");
-    end_of(&mut *client, op, Duration::from_millis(200)).await
+    format_outcome(&mut *client, op, Duration::from_millis(200)).await
 }
 
 #[tokio::test]
-async fn what_cannot_be_sent_fails() {
-    let nowhere = nowhere().await;
+async fn unsent_operations_fail() {
+    let unused_address = unused_address().await;
     for (op, expected) in [
         (Op::new("append", Value::Int(1)), "unsupported-operation"),
         (Op::new("cas", Value::Int(1)), "unsupported-operation"),
@@ -176,13 +175,13 @@ async fn what_cannot_be_sent_fails() {
         (Op::new("write", Value::Int(1)), "cannot-connect"),
         (Op::new("read", Value::Nil), "cannot-connect"),
     ] {
-        let end = end_at(&nowhere, &op).await;
+        let end = outcome_at(&unused_address, &op).await;
         assert!(end.starts_with(&format!("fail [:{expected}")), "{op:?}: {end}");
     }
 }
 
 #[tokio::test]
-async fn an_address_that_is_none_is_an_error_of_opening() {
+async fn an_invalid_address_is_an_open_error() {
     let error = sessions_of("nowhere", 1).open(7, 0).await.err().expect("it has no port");
     assert!(error.to_string().contains("nowhere"), "{error}");
 }
@@ -192,7 +191,7 @@ async fn a_write_to_a_node_that_does_not_answer_is_info_and_a_read_is_fail() {
     let silent = node(Vec::new()).await;
     for (op, expected) in [(Op::new("write", Value::Int(1)), "info "), (Op::new("read", Value::Nil), "fail ")]
     {
-        let end = end_at(&silent, &op).await;
+        let end = outcome_at(&silent, &op).await;
         assert!(end.starts_with(expected), "{end}");
     }
 }

@@ -1,4 +1,4 @@
-//! Locks with fencing tokens. A lock belongs to a lease of its own, and a write is a transaction with the condition that the lock is held.
+//! Locks with fencing tokens. Each lock has its own lease, and a write is a transaction conditional on holding the lock.
 
 use labrys_history::Value;
 use labrys_store::client::Success;
@@ -10,26 +10,26 @@ use labrys_workloads::{Op, Outcome};
 
 use super::client::{Next, encode, key_of};
 
-/// What to do next for an operation on the lock of a key, after the store has given these answers.
-pub(super) fn next(op: &Op, lock_op: LockOp, answers: &[Success]) -> Next {
+/// Returns the next step of a lock operation, given the store's replies so far.
+pub(super) fn next(op: &Op, lock_op: LockOp, replies: &[Success]) -> Next {
     let name = key_of(op);
-    let ask = |operation| Next::Ask(Request::Write(operation));
-    let fail = |error: &str| Next::End(Outcome::Fail { error: Value::keyword(error) });
-    let answers = answers.iter().filter_map(|answer| match answer {
+    let ask = |operation| Next::Send(Request::Write(operation));
+    let fail = |error: &str| Next::Done(Outcome::Fail { error: Value::keyword(error) });
+    let replies = replies.iter().filter_map(|answer| match answer {
         Success::Written(written) => Some(&written.done),
         _ => None,
     });
-    let answers: Vec<&Done> = answers.collect();
-    match (lock_op, &answers[..]) {
+    let replies: Vec<&Done> = replies.collect();
+    match (lock_op, &replies[..]) {
         (LockOp::Acquire { ttl_ms }, []) => ask(Operation::GrantLease { ttl_ms }),
         (LockOp::Acquire { .. }, [Done::LeaseGranted { lease }]) => {
             ask(Operation::AcquireLock { name, lease: *lease })
         }
         (LockOp::Acquire { .. }, [_, Done::LockAcquired { token }]) => {
-            Next::End(Outcome::Ok(Value::Int(token.0.cast_signed())))
+            Next::Done(Outcome::Ok(Value::Int(token.0.cast_signed())))
         }
         (LockOp::Acquire { .. }, [_, Done::LockBusy { .. }]) => fail(HELD),
-        // The lease has ended already.
+        // The lease has already expired.
         (LockOp::Acquire { .. }, [_, _]) => fail(LEASE_UNKNOWN),
         (LockOp::Acquire { .. }, _) => fail("too-many-leases"),
         (LockOp::Write { token, value }, []) => match encode(&value) {
@@ -38,11 +38,11 @@ pub(super) fn next(op: &Op, lock_op: LockOp, answers: &[Success]) -> Next {
                 let then = vec![Step::Put { key: name, value, lease: None }];
                 ask(Operation::Transaction(Transaction { conditions, then, otherwise: Vec::new() }))
             }
-            Err(unsent) => Next::End(unsent),
+            Err(unsent) => Next::Done(unsent),
         },
         (LockOp::Release { token }, []) => ask(Operation::ReleaseLock { name, token: LockToken(token) }),
         (_, [Done::Transaction { held: true, .. } | Done::LockReleased]) => {
-            Next::End(Outcome::Ok(op.value.clone()))
+            Next::Done(Outcome::Ok(op.value.clone()))
         }
         _ => fail(NOT_HOLDER),
     }
@@ -53,12 +53,12 @@ mod tests {
     use labrys_store::raft::{Defect, Defects};
 
     use super::*;
-    use crate::reference_store::Transactions;
+    use crate::reference_store::TransactionMode;
     use crate::reference_store::one_replica::Store;
 
-    /// How an operation on the lock of key 3 ends.
+    /// Runs an operation on the lock of key 3.
     fn run(store: &mut Store, f: &str, value: Value) -> Outcome {
-        store.run(Op::new(f, value).on_key(Value::Int(3)), Transactions::AtOnce)
+        store.run(Op::new(f, value).on_key(Value::Int(3)), TransactionMode::OneShot)
     }
 
     fn write(token: i64, value: i64) -> Value {

@@ -1,4 +1,4 @@
-//! The protocol of the reference store: its clients, and the status of its nodes.
+//! Client and node status for the reference store.
 
 mod accounts;
 mod client;
@@ -26,33 +26,33 @@ use labrys_workloads::ClientFactory;
 use serde::Deserialize;
 
 pub use client::{Execution, Next, session_of};
-pub use transactions::Transactions;
-pub use watches::{Watching, watch_ended};
+pub use transactions::TransactionMode;
+pub use watches::{PendingWatch, watch_ended};
 
 /// The name of the protocol, and of the system.
 pub const NAME: &str = "labrys-store";
 
-/// How reads are answered.
+/// Option that selects how reads are served.
 const READ_MODE: &str = "read-mode";
-/// Where the operations of a client begin.
+/// Option that selects the node to which a client first sends an operation.
 const CLIENTS: &str = "clients";
-/// How long a client waits for one node before it asks the next one.
+/// Option for how long a client waits for one node before it tries the next.
 const ATTEMPT_TIMEOUT: &str = "attempt-timeout-ms";
-/// The options that only clients have.
-const OF_CLIENTS: [&str; 3] = [READ_MODE, CLIENTS, ATTEMPT_TIMEOUT];
+/// Options that apply to clients rather than nodes.
+const CLIENT_OPTIONS: [&str; 3] = [READ_MODE, CLIENTS, ATTEMPT_TIMEOUT];
 
-/// Flags of a node that the harness sets.
-const OWN_FLAGS: [&str; 10] =
+/// Node flags that the harness sets.
+const HARNESS_FLAGS: [&str; 10] =
     ["id", "listen", "peers", "join", "data-dir", "seed", "defect", "clock-file", "wall-clock", "failpoints"];
 
-/// The flags of the nodes in a test: `--NAME=VALUE`.
+/// Returns the node flags of a test, as `--NAME=VALUE`.
 pub fn node_flags(config: &TestConfig) -> Vec<String> {
-    let is_of_nodes =
-        |option: &&String| option.split_once('=').is_none_or(|(name, _)| !OF_CLIENTS.contains(&name));
-    config.option.iter().filter(is_of_nodes).map(|option| format!("--{option}")).collect()
+    let is_node_option =
+        |option: &&String| option.split_once('=').is_none_or(|(name, _)| !CLIENT_OPTIONS.contains(&name));
+    config.option.iter().filter(is_node_option).map(|option| format!("--{option}")).collect()
 }
 
-/// How clients behave in a test.
+/// Returns the client options of a test.
 pub fn client_options(config: &TestConfig) -> Result<ClientOptions, ConfigError> {
     client_options_of(|name| config.system_option(name))
 }
@@ -67,29 +67,29 @@ fn client_options_of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Result<Clie
             invalid("--option", format!("{ATTEMPT_TIMEOUT}: `{text}` is not a number of milliseconds"))
         })
     };
-    let usual = ClientOptions::default();
+    let defaults = ClientOptions::default();
     Ok(ClientOptions {
-        read_mode: value(READ_MODE).map_or(Ok(usual.read_mode), read_mode)?,
-        attempt_timeout_ms: value(ATTEMPT_TIMEOUT).map_or(Ok(usual.attempt_timeout_ms), milliseconds)?,
+        read_mode: value(READ_MODE).map_or(Ok(defaults.read_mode), read_mode)?,
+        attempt_timeout_ms: value(ATTEMPT_TIMEOUT).map_or(Ok(defaults.attempt_timeout_ms), milliseconds)?,
         begins_at_preferred: value(CLIENTS) == Some("own-node"),
-        ..usual
+        ..defaults
     })
 }
 
-/// The known bugs that a test enables.
+/// Returns the defects that a test enables.
 pub fn defects(config: &TestConfig) -> Result<Defects, ConfigError> {
     let parse =
         |name: &String| name.parse::<Defect>().map_err(|error| invalid("--defect", error.to_string()));
     config.defect.iter().map(parse).collect()
 }
 
-/// Refuses flags that the store does not have, or that the harness sets.
+/// Rejects unknown flags and flags that the harness sets.
 fn check_flags(flags: &[String]) -> Result<(), ConfigError> {
     let names = flags.iter().filter_map(|flag| flag.trim_start_matches("--").split('=').next());
-    if let Some(name) = { names }.find(|name| OWN_FLAGS.contains(name)) {
+    if let Some(name) = { names }.find(|name| HARNESS_FLAGS.contains(name)) {
         return Err(invalid("--option", format!("`{name}` is set by labrys test itself")));
     }
-    // Reading one flag takes as long as reading all: one by one only where an error must name one.
+    // Parsing one flag costs as much as parsing all, so go one by one only to locate an error.
     let all = std::iter::once(NAME).chain(flags.iter().map(String::as_str));
     if Arguments::try_parse_from(all).is_ok() {
         return Ok(());
@@ -106,7 +106,7 @@ fn check_flag(flag: &str) -> Result<(), ConfigError> {
     })
 }
 
-/// The store must have the places and actions of explicit failpoints.
+/// Rejects scheduled failpoints whose name or action the store does not know.
 fn check_failpoints(config: &TestConfig) -> Result<(), ConfigError> {
     for timed in &config.faults.0 {
         let Fault::Application { command: NodeCommandName::Failpoint(Failpoint { at, action }), .. } =
@@ -122,7 +122,7 @@ fn check_failpoints(config: &TestConfig) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// The protocol, for a description. Its clients have options of the system, and no settings.
+/// Builds the protocol for a description. It is configured through system options and accepts no settings.
 pub fn protocol(settings: &toml::Value, _variables: &Variables) -> Result<Arc<dyn Protocol>, String> {
     match settings.as_table().is_some_and(toml::Table::is_empty) {
         true => Ok(Arc::new(ReferenceStore)),
@@ -130,7 +130,7 @@ pub fn protocol(settings: &toml::Value, _variables: &Variables) -> Result<Arc<dy
     }
 }
 
-/// The protocol.
+/// The reference store's [`Protocol`].
 #[derive(Clone, Copy, Debug)]
 pub struct ReferenceStore;
 
@@ -185,7 +185,7 @@ impl StatusSource for Status {
     }
 }
 
-/// The lines that matter, as `labrys_store::logging` documents them; every other line fails to parse as this.
+/// The relevant log events, as documented in `labrys_store::logging`. Other lines fail to parse.
 #[derive(Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 enum Line {
@@ -193,7 +193,7 @@ enum Line {
     InvariantBroken { what: String },
 }
 
-/// What the log of `node` says of leaderships and broken invariants, in order. O(length of the log).
+/// Extracts leadership and invariant-violation events from the log of `node`, in order. O(length of the log).
 fn findings(node: &str, log: &[u8]) -> Vec<Observation> {
     let lines = log.split(|byte| *byte == b'\n');
     let matters = |line: &&[u8]| contains(line, b"\"leader\"") || contains(line, b"\"invariant_broken\"");
@@ -206,7 +206,7 @@ fn findings(node: &str, log: &[u8]) -> Vec<Observation> {
     parsed.map(observation).collect()
 }
 
-/// Spares most lines the parser.
+/// Cheap prefilter that spares most lines from JSON parsing.
 fn contains(line: &[u8], part: &[u8]) -> bool {
     line.windows(part.len()).any(|window| window == part)
 }
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn leaderships_and_broken_invariants_are_found_among_other_lines_and_garbage() {
+    fn findings_skip_other_lines_and_garbage() {
         let log = "{\"time\":\"…\",\"level\":\"INFO\",\"node\":2,\"event\":\"leader\",\"term\":7,\"message\":\"became leader\"}\n\
                    {\"event\":\"role\",\"term\":8,\"role\":\"follower\",\"leader\":3}\n\
                    thread 'main' panicked at \"leader\"\n\
@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn the_description_knows_the_failpoints_and_read_modes_of_the_store() {
         let commands =
-            description().commands(&Default::default()).expect("they fit").expect("there are some");
+            description().commands(&Default::default()).expect("valid commands").expect("there are some");
         let failpoints = commands.failpoints.expect("there are some");
         let places: Vec<&str> = Point::ALL.iter().map(|point| point.name()).collect();
         assert_eq!(failpoints.places, places);

@@ -1,4 +1,4 @@
-//! A store that answers at once, without a network. For the tests of clients.
+//! An in-process store without a network, for testing clients.
 
 use labrys_store::client::Success;
 use labrys_store::client::logic::Request;
@@ -8,17 +8,16 @@ use labrys_store::machine::{
 use labrys_store::raft::{Defects, Entry, Payload, Term};
 use labrys_workloads::{Op, Outcome};
 
-use super::{Execution, Next, Transactions};
+use super::{Execution, Next, TransactionMode};
 
-/// A store of one replica.
+/// A single-replica store.
 pub struct Store {
     machine: Machine,
-    /// How many requests it has answered.
+    /// Number of requests served.
     pub requests: usize,
 }
 
 impl Store {
-    /// An empty one.
     pub fn new(defects: Defects) -> Store {
         Store { machine: Machine::new(MachineOptions::default(), defects), requests: 0 }
     }
@@ -28,7 +27,7 @@ impl Store {
         let operation = match request {
             Request::Read(query) => return Success::Read(self.machine.read(&query)),
             Request::Write(operation) => operation,
-            other => panic!("a cluster of one does not change: {other:?}"),
+            other => panic!("unsupported request: {other:?}"),
         };
         let index = self.machine.applied().next();
         let placement =
@@ -42,28 +41,28 @@ impl Store {
         }
     }
 
-    /// Carries out an operation until it ends, or until so many requests or watches were answered.
-    pub fn go_on(&mut self, execution: &mut Execution, mut next: Next, most: usize) -> Next {
-        for _ in 0..most {
+    /// Drives an operation until it completes or `max_steps` requests or watches have been served.
+    pub fn drive(&mut self, execution: &mut Execution, mut next: Next, max_steps: usize) -> Next {
+        for _ in 0..max_steps {
             next = match next {
-                Next::End(_) => return next,
-                Next::Ask(request) => execution.answered(Ok(self.answer(request))),
+                Next::Done(_) => return next,
+                Next::Send(request) => execution.on_reply(Ok(self.answer(request))),
                 Next::Watch(mut watching) => {
                     let changes =
                         self.machine.changes(watching.from, &watching.range, usize::MAX, usize::MAX);
                     let ChangeBatch { revisions, through } = changes.expect("nothing is compacted");
-                    Next::End(watching.told(revisions, through).expect("it has everything"))
+                    Next::Done(watching.receive(revisions, through).expect("it has everything"))
                 }
             };
         }
         next
     }
 
-    /// Carries out an operation to its end.
-    pub fn run(&mut self, op: Op, transactions: Transactions) -> Outcome {
+    /// Runs an operation to completion.
+    pub fn run(&mut self, op: Op, transactions: TransactionMode) -> Outcome {
         let (mut execution, next) = Execution::begin(op, transactions);
-        match self.go_on(&mut execution, next, 100) {
-            Next::End(outcome) => outcome,
+        match self.drive(&mut execution, next, 100) {
+            Next::Done(outcome) => outcome,
             other => panic!("{other:?}"),
         }
     }

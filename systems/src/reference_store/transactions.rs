@@ -1,8 +1,8 @@
-//! Transactions in the two ways that the store has for them: all steps in one command, or interactive. A run has both, because every second
-//! client is interactive.
+//! The store's two kinds of transactions: one-shot, with all steps in one command, and interactive. Every second client is
+//! interactive, so a run exercises both.
 //!
-//! An interactive transaction asks for the latest revision, reads keys in the state of that revision, one after the other, and commits what it
-//! has written. One that writes nothing needs no commit. `store/server/README.md` has the guarantees.
+//! An interactive transaction gets the latest revision, reads keys one by one at that revision, and commits its writes. A
+//! read-only one needs no commit. `store/server/README.md` states the guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -20,46 +20,43 @@ use labrys_workloads::transactions::{Action, Step, completed};
 
 use super::client::{Next, decode, decode_record, encode, encode_element};
 
-/// How the names of the levels end for which a commit need not check what the transaction has read.
+/// Suffix of the level names for which a commit need not validate the read set.
 const SNAPSHOT_ISOLATION: &str = "snapshot-isolation";
 
 /// How a client runs transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transactions {
-    /// All steps in one command: they take effect at one place of the log.
-    AtOnce,
-    /// One request for each key that is read, and a commit at this level.
+pub enum TransactionMode {
+    /// All steps in one command, which takes effect at a single log index.
+    OneShot,
+    /// One request per key read, and then a commit at this level.
     Interactive(Isolation),
 }
 
-impl Transactions {
-    /// Those of the client of `process`, which must satisfy the level `consistency`.
-    pub fn of_client(process: u64, consistency: &str) -> Transactions {
+impl TransactionMode {
+    /// Returns the mode for the client of `process` under the isolation level `consistency`.
+    pub fn for_client(process: u64, consistency: &str) -> TransactionMode {
         if process.is_multiple_of(2) {
-            Transactions::AtOnce
+            TransactionMode::OneShot
         } else if consistency.ends_with(SNAPSHOT_ISOLATION) {
-            Transactions::Interactive(Isolation::Snapshot)
+            TransactionMode::Interactive(Isolation::Snapshot)
         } else {
-            Transactions::Interactive(Isolation::Serializable)
+            TransactionMode::Interactive(Isolation::Serializable)
         }
     }
 }
 
-/// A step as the store sees it.
+/// A transaction step with its key and value encoded for the store.
 pub(super) struct Access {
-    /// The key.
     pub key: Bytes,
-    /// What becomes of it; `None`: it is read.
+    /// The mutation, or `None` for a read.
     pub change: Option<Change>,
 }
 
-/// What becomes of a key.
+/// A mutation of one key.
 pub(super) enum Change {
-    /// This is at the end of what it has.
     Append(Bytes),
-    /// It has this.
     Put(Bytes),
-    /// Its number is greater by this; one that does not exist is 0.
+    /// Adds to the key's number. A missing key counts as 0.
     Add(i64),
 }
 
@@ -84,42 +81,41 @@ impl Access {
     }
 }
 
-/// What to do next for a transaction, after the store has given these answers.
-pub(super) fn next(steps: Vec<Step>, transactions: Transactions, answers: &[Success]) -> Next {
+/// Returns the next step of a transaction, given the store's replies so far.
+pub(super) fn next(steps: Vec<Step>, transactions: TransactionMode, replies: &[Success]) -> Next {
     let accesses = match steps.iter().map(Access::of).collect::<Result<Vec<Access>, Outcome>>() {
         Ok(accesses) => accesses,
-        Err(unsent) => return Next::End(unsent),
+        Err(unsent) => return Next::Done(unsent),
     };
-    match run(accesses, transactions, answers) {
-        ControlFlow::Continue(seen) => Next::End(Outcome::Ok(completed(steps, seen))),
+    match run(accesses, transactions, replies) {
+        ControlFlow::Continue(seen) => Next::Done(Outcome::Ok(completed(steps, seen))),
         ControlFlow::Break(next) => next,
     }
 }
 
-/// What the reads of a transaction have returned, or what comes before that is known.
+/// Continues with the values read once the transaction has succeeded. Otherwise breaks with the next step.
 pub(super) fn run(
     accesses: Vec<Access>,
-    transactions: Transactions,
-    answers: &[Success],
+    transactions: TransactionMode,
+    replies: &[Success],
 ) -> ControlFlow<Next, Vec<Value>> {
     match transactions {
-        Transactions::AtOnce => at_once(accesses, answers),
-        Transactions::Interactive(isolation) => interactive(accesses, isolation, answers),
+        TransactionMode::OneShot => one_shot(accesses, replies),
+        TransactionMode::Interactive(isolation) => interactive(accesses, isolation, replies),
     }
 }
 
 fn ask<T>(request: Request) -> ControlFlow<Next, T> {
-    ControlFlow::Break(Next::Ask(request))
+    ControlFlow::Break(Next::Send(request))
 }
 
-/// The transaction has changed nothing, for this reason.
+/// Fails a transaction that had no effect.
 fn refused<T>(reason: &str) -> ControlFlow<Next, T> {
-    ControlFlow::Break(Next::End(Outcome::Fail { error: Value::keyword(reason) }))
+    ControlFlow::Break(Next::Done(Outcome::Fail { error: Value::keyword(reason) }))
 }
 
-/// All steps in one command.
-fn at_once(accesses: Vec<Access>, answers: &[Success]) -> ControlFlow<Next, Vec<Value>> {
-    let Some(answer) = answers.first() else {
+fn one_shot(accesses: Vec<Access>, replies: &[Success]) -> ControlFlow<Next, Vec<Value>> {
+    let Some(answer) = replies.first() else {
         let then = accesses.into_iter().map(Access::into_step).collect();
         return ask(Request::Write(Operation::Transaction(Transaction { then, ..Transaction::default() })));
     };
@@ -133,23 +129,22 @@ fn at_once(accesses: Vec<Access>, answers: &[Success]) -> ControlFlow<Next, Vec<
     ControlFlow::Continue(results.iter().filter_map(read).collect())
 }
 
-/// One request after the other.
 fn interactive(
     accesses: Vec<Access>,
     isolation: Isolation,
-    answers: &[Success],
+    replies: &[Success],
 ) -> ControlFlow<Next, Vec<Value>> {
-    let mut answers = answers.iter();
-    let Some(Success::Read(Reading { revision: snapshot, .. })) = answers.next() else {
+    let mut replies = replies.iter();
+    let Some(Success::Read(Reading { revision: snapshot, .. })) = replies.next() else {
         return ask(Request::Read(Query::Revision));
     };
-    // What the transaction sees of the keys that it has accessed, and which of them it has changed.
+    // The transaction's view of the keys that it has accessed, and its write set.
     let mut values: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
     let mut changed: BTreeSet<Bytes> = BTreeSet::new();
     let mut seen = Vec::new();
     for Access { key, change } in accesses {
         if !matches!(change, Some(Change::Put(_))) && !values.contains_key(&key) {
-            let value = match answers.next() {
+            let value = match replies.next() {
                 None => return ask(Request::Read(Query::Get { key, revision: Some(*snapshot) })),
                 Some(Success::Read(Reading { found: Found::Value(record), .. })) => {
                     record.as_ref().map(|record| record.value.clone())
@@ -177,14 +172,14 @@ fn interactive(
     if changed.is_empty() {
         return ControlFlow::Continue(seen);
     }
-    match answers.next() {
+    match replies.next() {
         None => ask(Request::Write(Operation::Commit(commit(*snapshot, isolation, values, &changed)))),
         Some(Success::Written(Written { done: Done::Committed, .. })) => ControlFlow::Continue(seen),
         Some(_) => refused("conflict"),
     }
 }
 
-/// The commit of what was changed. Of the keys that were read it names the others: the store checks those that are written anyway.
+/// Builds the commit. The read set omits written keys, which the store validates anyway.
 fn commit(
     snapshot: Revision,
     isolation: Isolation,

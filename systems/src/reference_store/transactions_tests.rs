@@ -1,4 +1,4 @@
-//! Transactions on a store that answers as it should, without a network.
+//! Transactions against an in-process store.
 
 use labrys_store::raft::{Defect, Defects};
 use labrys_workloads::transactions::{steps_in, transaction};
@@ -7,7 +7,7 @@ use super::*;
 use crate::reference_store::Execution;
 use crate::reference_store::one_replica::Store;
 
-fn run(store: &mut Store, steps: &[Step], transactions: Transactions) -> Outcome {
+fn run(store: &mut Store, steps: &[Step], transactions: TransactionMode) -> Outcome {
     store.run(transaction(steps), transactions)
 }
 
@@ -19,20 +19,20 @@ fn read(key: i64) -> Step {
     Step::read(Value::Int(key))
 }
 
-/// What the reads of a transaction have returned.
+/// Returns the values that a transaction read.
 fn seen(outcome: Outcome) -> Vec<String> {
     let Outcome::Ok(value) = outcome else { panic!("{outcome:?}") };
     let steps = steps_in(&value).expect("the steps").into_iter();
     steps.filter(|step| step.action == Action::Read).map(|step| step.value.to_string()).collect()
 }
 
-const INTERACTIVE: Transactions = Transactions::Interactive(Isolation::Serializable);
+const INTERACTIVE: TransactionMode = TransactionMode::Interactive(Isolation::Serializable);
 
 #[test]
-fn both_ways_give_the_same_results_and_see_what_the_other_one_has_written() {
+fn both_modes_agree_and_see_each_others_writes() {
     let mut store = Store::new(Defects::NONE);
     for (round, transactions) in
-        [Transactions::AtOnce, INTERACTIVE, Transactions::AtOnce].into_iter().enumerate()
+        [TransactionMode::OneShot, INTERACTIVE, TransactionMode::OneShot].into_iter().enumerate()
     {
         let value = round as i64 + 1;
         let steps = [read(1), append(1, value), read(1), append(2, value)];
@@ -40,7 +40,7 @@ fn both_ways_give_the_same_results_and_see_what_the_other_one_has_written() {
         assert_eq!(seen(run(&mut store, &steps, transactions)), [lists[round], lists[round + 1]]);
     }
     let write = Step { action: Action::Write, key: Value::Int(3), value: Value::Int(7) };
-    for transactions in [Transactions::AtOnce, INTERACTIVE] {
+    for transactions in [TransactionMode::OneShot, INTERACTIVE] {
         assert_eq!(seen(run(&mut store, &[write.clone(), read(3), read(4)], transactions)), ["7", "nil"]);
     }
 }
@@ -48,48 +48,48 @@ fn both_ways_give_the_same_results_and_see_what_the_other_one_has_written() {
 #[test]
 fn an_interactive_transaction_that_only_reads_sees_one_state_and_needs_no_commit() {
     let mut store = Store::new(Defects::NONE);
-    run(&mut store, &[append(1, 1), append(2, 1)], Transactions::AtOnce);
+    run(&mut store, &[append(1, 1), append(2, 1)], TransactionMode::OneShot);
     store.requests = 0;
     let (mut execution, next) = Execution::begin(transaction(&[read(1), read(2), read(1)]), INTERACTIVE);
-    let next = store.go_on(&mut execution, next, 2);
-    run(&mut store, &[append(1, 2), append(2, 2)], Transactions::AtOnce);
-    let Next::End(outcome) = store.go_on(&mut execution, next, 100) else { panic!("it ends") };
+    let next = store.drive(&mut execution, next, 2);
+    run(&mut store, &[append(1, 2), append(2, 2)], TransactionMode::OneShot);
+    let Next::Done(outcome) = store.drive(&mut execution, next, 100) else { panic!("it ends") };
     assert_eq!(seen(outcome), ["[1]", "[1]", "[1]"]);
     assert_eq!(store.requests, 4, "the revision, two keys, and the other transaction");
 }
 
-/// How a transaction ends during which another one appends 9 to key 1.
-fn with_another(steps: &[Step], isolation: Isolation) -> Outcome {
-    with_another_and(Defects::NONE, steps, isolation)
+/// Returns the outcome of a transaction while a concurrent one appends 9 to key 1.
+fn with_concurrent(steps: &[Step], isolation: Isolation) -> Outcome {
+    with_concurrent_and_defects(Defects::NONE, steps, isolation)
 }
 
-fn with_another_and(defects: Defects, steps: &[Step], isolation: Isolation) -> Outcome {
+fn with_concurrent_and_defects(defects: Defects, steps: &[Step], isolation: Isolation) -> Outcome {
     let mut store = Store::new(defects);
-    let (mut execution, next) = Execution::begin(transaction(steps), Transactions::Interactive(isolation));
-    let next = store.go_on(&mut execution, next, 1);
-    run(&mut store, &[append(1, 9)], Transactions::AtOnce);
-    match store.go_on(&mut execution, next, 100) {
-        Next::End(outcome) => outcome,
+    let (mut execution, next) = Execution::begin(transaction(steps), TransactionMode::Interactive(isolation));
+    let next = store.drive(&mut execution, next, 1);
+    run(&mut store, &[append(1, 9)], TransactionMode::OneShot);
+    match store.drive(&mut execution, next, 100) {
+        Next::Done(outcome) => outcome,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn what_another_transaction_has_changed_is_a_conflict_as_far_as_the_level_says() {
+fn concurrent_writes_conflict_according_to_the_level() {
     let conflict = Outcome::Fail { error: Value::keyword("conflict") };
     for isolation in [Isolation::Serializable, Isolation::Snapshot] {
-        assert_eq!(with_another(&[append(1, 1)], isolation), conflict);
-        assert!(matches!(with_another(&[append(2, 1)], isolation), Outcome::Ok(_)));
+        assert_eq!(with_concurrent(&[append(1, 1)], isolation), conflict);
+        assert!(matches!(with_concurrent(&[append(2, 1)], isolation), Outcome::Ok(_)));
     }
     let skew = [read(1), append(2, 1)];
-    assert_eq!(with_another(&skew, Isolation::Serializable), conflict);
-    assert!(matches!(with_another(&skew, Isolation::Snapshot), Outcome::Ok(_)));
+    assert_eq!(with_concurrent(&skew, Isolation::Serializable), conflict);
+    assert!(matches!(with_concurrent(&skew, Isolation::Snapshot), Outcome::Ok(_)));
 }
 
 #[test]
-fn each_defect_lets_through_what_the_correct_store_refuses() {
+fn each_defect_permits_an_anomaly() {
     let with = |defect: Defect, steps: &[Step]| {
-        seen(with_another_and(Defects::from_iter([defect]), steps, Isolation::Serializable))
+        seen(with_concurrent_and_defects(Defects::from_iter([defect]), steps, Isolation::Serializable))
     };
     assert_eq!(with(Defect::TxnCommitSkipsWriteCheck, &[append(1, 1)]), Vec::<String>::new());
     assert_eq!(with(Defect::TxnCommitSkipsReadCheck, &[read(1), append(2, 1)]), ["nil"]);
@@ -97,18 +97,18 @@ fn each_defect_lets_through_what_the_correct_store_refuses() {
 }
 
 #[test]
-fn every_second_client_is_interactive_at_the_level_that_is_asked_for() {
-    let snapshot = Transactions::Interactive(Isolation::Snapshot);
-    assert_eq!(Transactions::of_client(4, "strong-snapshot-isolation"), Transactions::AtOnce);
-    assert_eq!(Transactions::of_client(5, "strong-snapshot-isolation"), snapshot);
-    assert_eq!(Transactions::of_client(5, "strict-serializable"), INTERACTIVE);
+fn every_second_client_is_interactive_at_the_requested_level() {
+    let snapshot = TransactionMode::Interactive(Isolation::Snapshot);
+    assert_eq!(TransactionMode::for_client(4, "strong-snapshot-isolation"), TransactionMode::OneShot);
+    assert_eq!(TransactionMode::for_client(5, "strong-snapshot-isolation"), snapshot);
+    assert_eq!(TransactionMode::for_client(5, "strict-serializable"), INTERACTIVE);
 }
 
 #[test]
 fn a_value_that_cannot_be_stored_is_not_sent() {
     let step = Step { value: Value::from("one"), ..append(1, 1) };
-    for transactions in [Transactions::AtOnce, INTERACTIVE] {
+    for transactions in [TransactionMode::OneShot, INTERACTIVE] {
         let (_, next) = Execution::begin(transaction(std::slice::from_ref(&step)), transactions);
-        assert!(matches!(next, Next::End(Outcome::Fail { .. })), "{next:?}");
+        assert!(matches!(next, Next::Done(Outcome::Fail { .. })), "{next:?}");
     }
 }

@@ -1,5 +1,5 @@
-//! Watches that are resumed: each poll begins one, behind the change that it knows, and ends it when nothing is missing. How far that is, a
-//! read of the key has said before.
+//! Resumable watches. A poll reads the key to learn its latest revision, and then watches from the last known change up to that
+//! revision.
 
 use std::time::{Duration, Instant};
 
@@ -16,31 +16,32 @@ use labrys_workloads::{Op, Outcome};
 use super::client::{Next, decode, decode_record, encode, key_of, outcome_of};
 use crate::registers::error;
 
-/// What is wanted of a watch: all changes of a key up to a revision.
+/// A watch that collects all changes of one key up to a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watching {
-    /// The key.
+pub struct PendingWatch {
+    /// A range that contains only the key.
     pub range: RangeQuery,
-    /// The next revision that is wanted.
+    /// The next revision to receive.
     pub from: Revision,
     until: Revision,
-    /// How many changes were known before.
+    /// Number of changes delivered by earlier polls.
     known: u64,
     changes: Vec<(Value, Value)>,
 }
 
-impl Watching {
-    /// All changes of `key` behind this position, which is that of the last of `known` changes.
-    fn new(key: Bytes, record: &Record, known: u64, position: &Value) -> Watching {
+impl PendingWatch {
+    /// Watches `key` after `position`, the position of the last of `known` changes.
+    fn new(key: Bytes, record: &Record, known: u64, position: &Value) -> PendingWatch {
         let behind = |position: i64| Revision(position.cast_unsigned()).next();
         let from = position.as_int().map_or(record.created, behind);
         let end = Some(Bytes::from([&key[..], b"\0"].concat()));
         let range = RangeQuery { start: key, end, limit: 0 };
-        Watching { range, from, until: record.modified, known, changes: Vec::new() }
+        PendingWatch { range, from, until: record.modified, known, changes: Vec::new() }
     }
 
-    /// Takes in what a node tells: changes, and the revision up to which there are no others. How the poll ends, if that is all that is wanted.
-    pub fn told(&mut self, revisions: Vec<RevisionChanges>, through: Revision) -> Option<Outcome> {
+    /// Records changes from a node, which are complete up to `through`. Returns the poll's outcome once the target revision is
+    /// reached.
+    pub fn receive(&mut self, revisions: Vec<RevisionChanges>, through: Revision) -> Option<Outcome> {
         for RevisionChanges { revision, changes } in revisions {
             let position = Value::Int(revision.0.cast_signed());
             let values = changes.iter().map(|change| decode_record(change.record.as_ref()));
@@ -52,51 +53,51 @@ impl Watching {
     }
 }
 
-/// How a poll ends whose watch has ended before it has told everything.
+/// Returns the outcome of a poll whose watch ended early.
 pub fn watch_ended(why: impl ToString) -> Outcome {
     Outcome::Fail { error: error("watch-ended", &why.to_string()) }
 }
 
-/// What to do next for an operation on a key that is watched, after the store has given these answers.
-pub(super) fn next(op: &Op, watch_op: WatchOp, answers: &[Success]) -> Next {
+/// Returns the next step of a watch operation, given the store's replies so far.
+pub(super) fn next(op: &Op, watch_op: WatchOp, replies: &[Success]) -> Next {
     let key = key_of(op);
-    match (watch_op, answers.first()) {
+    match (watch_op, replies.first()) {
         (WatchOp::Send(value), None) => match encode_text(&value) {
-            Ok(value) => Next::Ask(Request::Write(Operation::put(key, value))),
-            Err(unsent) => Next::End(unsent),
+            Ok(value) => Next::Send(Request::Write(Operation::put(key, value))),
+            Err(unsent) => Next::Done(unsent),
         },
-        (WatchOp::Send(_), Some(answer)) => Next::End(outcome_of(op, answer)),
-        (WatchOp::Poll { .. }, None) => Next::Ask(Request::Read(Query::Get { key, revision: None })),
+        (WatchOp::Send(_), Some(answer)) => Next::Done(outcome_of(op, answer)),
+        (WatchOp::Poll { .. }, None) => Next::Send(Request::Read(Query::Get { key, revision: None })),
         (WatchOp::Poll { known, position }, Some(answer)) => {
             let watching = match answer {
                 Success::Read(Reading { found: Found::Value(Some(record)), .. }) => {
-                    Some(Watching::new(key, record, known, &position))
+                    Some(PendingWatch::new(key, record, known, &position))
                 }
                 _ => None,
             };
             match watching.filter(|watching| watching.from <= watching.until) {
                 Some(watching) => Next::Watch(watching),
                 // Nothing has changed.
-                None => Next::End(Outcome::Ok(delivered(known, []))),
+                None => Next::Done(Outcome::Ok(delivered(known, []))),
             }
         }
     }
 }
 
-/// A text as it is stored.
+/// Encodes a string for storage.
 ///
 /// # Errors
-/// How the operation ends if it would not be read as the same.
+/// A `fail` outcome if the value would not round-trip.
 fn encode_text(value: &Value) -> Result<Bytes, Outcome> {
     let bytes = Bytes::from(value.as_text().unwrap_or_default().to_owned());
     if decode(&bytes) == *value { Ok(bytes) } else { encode(value) }
 }
 
-/// Watches over a connection of its own, first of all with the node at this position.
+/// Runs the watch on a separate connection, starting with the node at index `node`.
 pub(super) async fn watch(
     nodes: &[String],
     node: usize,
-    mut watching: Watching,
+    mut watching: PendingWatch,
     timeout: Duration,
 ) -> Outcome {
     let began = Instant::now();
@@ -114,7 +115,7 @@ pub(super) async fn watch(
             Ok(WatchEvent::Through(through)) => (Vec::new(), through),
             Err(end) => return watch_ended(end),
         };
-        if let Some(outcome) = watching.told(revisions, through) {
+        if let Some(outcome) = watching.receive(revisions, through) {
             return outcome;
         }
     }
@@ -126,10 +127,10 @@ mod tests {
     use labrys_store::raft::Defects;
 
     use super::super::one_replica::Store;
-    use super::super::{Execution, Transactions};
+    use super::super::{Execution, TransactionMode};
     use super::*;
 
-    const TRANSACTIONS: Transactions = Transactions::Interactive(Isolation::Serializable);
+    const TRANSACTIONS: TransactionMode = TransactionMode::Interactive(Isolation::Serializable);
 
     fn op(f: &str, value: Value) -> Op {
         Op::new(f, value).on_key(Value::Int(0))
@@ -158,26 +159,26 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_would_be_read_as_something_else_is_not_sent() {
+    fn a_string_that_would_not_round_trip_is_not_sent() {
         for value in [Value::from("7"), Value::from("7 "), Value::keyword("a")] {
             let (_, next) = Execution::begin(op("send", value), TRANSACTIONS);
-            assert!(matches!(next, Next::End(Outcome::Fail { .. })), "{next:?}");
+            assert!(matches!(next, Next::Done(Outcome::Fail { .. })), "{next:?}");
         }
     }
 
     #[test]
-    fn a_watch_goes_on_until_everything_up_to_the_latest_change_has_been_told() {
+    fn a_watch_continues_until_it_reaches_the_latest_revision() {
         let mut store = Store::new(Defects::NONE);
         run(&mut store, "send", Value::from("#1"));
         let (mut execution, next) = Execution::begin(op("poll", Value::Nil), TRANSACTIONS);
-        let Next::Watch(mut watching) = store.go_on(&mut execution, next, 1) else { panic!("a watch") };
+        let Next::Watch(mut watching) = store.drive(&mut execution, next, 1) else { panic!("a watch") };
         assert_eq!((watching.from, watching.until), (Revision(1), Revision(1)));
-        assert_eq!(watching.told(Vec::new(), Revision(0)), None);
+        assert_eq!(watching.receive(Vec::new(), Revision(0)), None);
         let nothing = Outcome::Ok(Value::vector(Vec::<Value>::new()));
         assert_eq!(
-            watching.told(Vec::new(), Revision(1)),
+            watching.receive(Vec::new(), Revision(1)),
             Some(nothing),
-            "what a node leaves out is missing"
+            "a change that the node omits must be missing from the result"
         );
     }
 }

@@ -1,4 +1,5 @@
-//! A map behind a lock, for testing the whole pipeline without a cluster: linearizable, or broken on request. O(log keys) per operation.
+//! An in-memory map for testing the whole pipeline without a cluster. Linearizable unless a bug is enabled. O(log keys) per
+//! operation.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,50 +18,50 @@ use crate::watch::{self, WatchOp};
 use crate::write_skew::{NOT_EMPTY, row_of};
 use crate::{Client, ClientFactory, Op, OpenError, Outcome};
 
-/// What the map does wrong.
+/// A deliberate bug in the map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Breakage {
-    /// Nothing: it is linearizable.
+    /// No bug: the map is linearizable.
     #[default]
     None,
-    /// A read sees what the key held before the last change.
+    /// Reads return the key's previous value.
     StaleReads,
-    /// A compare-and-set sets without comparing. A lock is given to each client that asks for it, and not needed for a write. A row is inserted also
-    /// where there is one.
+    /// Preconditions are ignored: compare-and-set always succeeds, locks are granted to everyone and not checked on writes, and
+    /// rows are inserted even if one exists.
     SetsWithoutComparing,
 }
 
-/// The map, and its client. Clones share the map. Leases and locks last until they are given back.
+/// The map, which is also its own client. Clones share state. Leases and locks never expire.
 #[derive(Clone, Debug)]
 pub struct InMemory(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
     breakage: Breakage,
-    /// Per key what it holds and what it held before.
+    /// Current and previous value of each key.
     registers: BTreeMap<Option<Value>, (Value, Value)>,
-    /// Leases by number, with the key that was put with each.
+    /// Live leases, each with the key attached to it.
     leases: BTreeMap<u64, Option<Value>>,
-    /// By which token the lock of a key is held.
+    /// Token of each held lock.
     locks: BTreeMap<Option<Value>, u64>,
-    /// The last lease or token.
-    last_number: u64,
-    /// What was sent to a key, in order.
+    /// Most recently issued lease ID or token.
+    last_id: u64,
+    /// Values sent to each key, in order.
     sent: BTreeMap<Option<Value>, Vec<Value>>,
 }
 
 impl InMemory {
-    /// An empty map that does this wrong.
+    /// Creates an empty map with the given bug.
     pub fn new(breakage: Breakage) -> InMemory {
         InMemory(Arc::new(Mutex::new(State { breakage, ..State::default() })))
     }
 
-    /// What `key` holds.
+    /// Returns the current value of `key`.
     pub fn get(&self, key: Option<&Value>) -> Value {
         self.lock().current(&key.cloned())
     }
 
-    /// Carries out an operation.
+    /// Executes `op` atomically.
     pub fn perform(&self, op: &Op) -> Outcome {
         let mut state = self.lock();
         if let Some(steps) = steps_of(op) {
@@ -118,9 +119,9 @@ impl State {
     fn apply_to_lease(&mut self, op: &Op, lease_op: LeaseOp) -> Outcome {
         let is_known = match lease_op {
             LeaseOp::Grant { ttl_ms } => {
-                self.last_number += 1;
-                self.leases.insert(self.last_number, None);
-                return Outcome::Ok(lease::granted(self.last_number, ttl_ms));
+                self.last_id += 1;
+                self.leases.insert(self.last_id, None);
+                return Outcome::Ok(lease::granted(self.last_id, ttl_ms));
             }
             LeaseOp::Put { lease, value } => {
                 let is_known = self.leases.contains_key(&lease);
@@ -152,9 +153,9 @@ impl State {
         match lock_op {
             LockOp::Acquire { .. } if holder.is_some() && compares => fail(HELD),
             LockOp::Acquire { .. } => {
-                self.last_number += 1;
-                self.locks.insert(op.key.clone(), self.last_number);
-                Outcome::Ok(Value::Int(self.last_number.cast_signed()))
+                self.last_id += 1;
+                self.locks.insert(op.key.clone(), self.last_id);
+                Outcome::Ok(Value::Int(self.last_id.cast_signed()))
             }
             LockOp::Write { token, .. } if holder != Some(token) && compares => fail(NOT_HOLDER),
             LockOp::Write { value, .. } => {
@@ -236,7 +237,7 @@ impl State {
         self.write(key, Value::Int(before.saturating_add(by)));
     }
 
-    /// Of each account there is how much more it has than at the beginning.
+    /// Each account stores its difference from the initial balance.
     fn apply_to_bank(&mut self, op: &Op, bank_op: BankOp) -> Outcome {
         let key =
             |account: &Value| Some(Value::vector(vec![op.key.clone().unwrap_or_default(), account.clone()]));
@@ -246,9 +247,9 @@ impl State {
                 self.increase(&key(&to), amount);
                 op.value.clone()
             }
-            BankOp::Read(beginning) => {
-                let more = beginning.iter().map(|(account, _)| self.read(&key(account))).collect();
-                bank::balances(beginning, more)
+            BankOp::Read(initial) => {
+                let deltas = initial.iter().map(|(account, _)| self.read(&key(account))).collect();
+                bank::balances(initial, deltas)
             }
         })
     }
@@ -292,7 +293,7 @@ impl State {
     }
 }
 
-/// A list with one more element; nil is an empty one.
+/// Returns `list` with `element` appended. Nil counts as an empty list.
 fn with_element(list: &Value, element: Value) -> Value {
     let elements = list.as_sequence().unwrap_or_default().iter().cloned();
     Value::vector(elements.chain([element]).collect::<Vec<Value>>())

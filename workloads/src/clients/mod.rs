@@ -1,4 +1,4 @@
-//! Clients that need no system's library: [`program`] for any program, [`in_memory`] and [`no_op`] for tests.
+//! System-independent clients: [`program`] runs an external program; [`in_memory`] and [`no_op`] are for tests.
 
 pub mod in_memory;
 pub mod no_op;
@@ -9,7 +9,8 @@ use std::task::Poll;
 
 use tokio::io::{AsyncBufRead as _, AsyncRead, BufReader};
 
-/// Whether the other side has neither sent something nor closed the connection. Does not wait: a timer would, for a millisecond.
+/// Returns whether the peer has neither sent data nor closed the connection. Polls once: even a zero timeout would wait for a
+/// millisecond.
 pub async fn is_silent<R: AsyncRead + Unpin>(reader: &mut BufReader<R>) -> bool {
     std::future::poll_fn(|context| Poll::Ready(Pin::new(&mut *reader).poll_fill_buf(context).is_pending()))
         .await
@@ -24,7 +25,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_that_the_other_side_has_closed_is_not_silent() {
+    async fn a_connection_closed_by_the_peer_is_not_silent() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let address = listener.local_addr().expect("an address");
         let mut connection = BufReader::new(TcpStream::connect(address).await.expect("a connection"));

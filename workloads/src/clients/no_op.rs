@@ -1,4 +1,4 @@
-//! A client of nothing: every operation is `ok` at once with its own value. What the interpreter costs shows against it.
+//! A client that completes every operation immediately as `ok`. Used to measure the interpreter's overhead.
 
 use std::time::Duration;
 

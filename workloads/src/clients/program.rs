@@ -1,13 +1,13 @@
-//! Clients that are programs of the user: operations as JSON Lines on standard input, completions on standard output.
+//! Clients that are external programs. They read operations from stdin and write completions to stdout, as JSON Lines.
 //!
 //! ```text
 //! → {"id":7,"process":3,"f":"write","key":0,"value":4,"timeout_ms":1000}
 //! ← {"id":7,"type":"ok"}
 //! ```
 //!
-//! A program gets one operation at a time, and answers it before it gets the next one. Each client thread has a program of its own.
-//! The program stays when the thread goes on as another process. One that is late is used again only after its answer, which is ignored. Ten
-//! seconds after the timeout it is killed. `docs/clients.md` is the page for authors.
+//! Each client thread has its own program, which handles one operation at a time and is reused when the thread gets a new
+//! process. A program that times out is reused only after its late reply, which is discarded; it is killed ten seconds after the
+//! timeout. `docs/clients.md` is the guide for authors.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -24,18 +24,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use super::is_silent;
 use crate::{Client, ClientFactory, Op, OpenError, Outcome};
 
-/// How long a program may owe an answer after the timeout of its operation.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+/// How long to wait for a late reply before killing the program.
+const LATE_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// So many programs for one node may be starting at a time; further clients wait. Without a limit, each timeout starts another program,
-/// the starts take the processors from each other, and none is ever in time.
-const STARTING_AT_ONCE: usize = 2;
+/// Maximum number of programs starting at once per node; further clients wait. Without a limit, every timeout starts another
+/// program, and the starts compete for CPU until none replies in time.
+const MAX_STARTING: usize = 2;
 
-/// A program is starting until its first answer, but at most so long. It may be waiting for a paused node, and that node needs further requests
-/// that it can answer when it wakes up.
-const STARTS_WITHIN: Duration = Duration::from_secs(3);
+/// A program counts as starting until its first reply, but at most this long. It may be blocked on a paused node, which should
+/// get further requests to answer when it resumes.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How the program is started for a client of one node.
+/// The command that starts a client for one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProgramCommand {
     /// The node's address, for messages.
@@ -44,35 +44,35 @@ pub struct ProgramCommand {
     pub command: Vec<String>,
 }
 
-/// Opens clients that are programs.
+/// A factory for clients that are external programs.
 #[derive(Debug)]
 pub struct Programs {
-    /// By node.
+    /// One command per node.
     commands: Vec<ProgramCommand>,
-    /// Where the programs are started.
+    /// Working directory of the programs.
     directory: PathBuf,
-    /// Where their standard error goes.
+    /// File that receives their stderr.
     log_file: PathBuf,
-    /// By node: its programs that no client has and that owe no answer, and [`STARTING_AT_ONCE`] permits.
+    /// Per node: the idle programs, and a semaphore with [`MAX_STARTING`] permits.
     pools: Vec<(Idle, Arc<Semaphore>)>,
 }
 
 type Idle = watch::Sender<Vec<Running>>;
 
-/// A program that runs.
+/// A running client program.
 #[derive(Debug)]
 struct Running {
     /// Killed when dropped.
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
-    /// Of the last request.
+    /// ID of the last request.
     id: u64,
-    /// Dropped with the first answer, which frees the program's permit.
+    /// Dropped on the first reply, which releases the program's start permit.
     starting: Option<oneshot::Sender<()>>,
 }
 
-/// An operation as the program gets it.
+/// An operation as sent to the program.
 #[derive(Serialize)]
 struct Request<'a> {
     id: u64,
@@ -84,41 +84,41 @@ struct Request<'a> {
     timeout_ms: u64,
 }
 
-/// What the program says about it.
+/// A completion as printed by the program.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Answer {
-    /// That of the request, if it is given.
+struct Completion {
+    /// The request's ID, if the program echoes it.
     id: Option<u64>,
     #[serde(rename = "type")]
-    kind: AnswerKind,
-    /// Without it, the value of an operation that is `ok` is its argument.
+    kind: CompletionKind,
+    /// The result of an `ok`. Defaults to the operation's argument.
     value: Option<Value>,
     error: Option<Value>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum AnswerKind {
+enum CompletionKind {
     Ok,
     Fail,
     Info,
 }
 
 impl Programs {
-    /// One command for each node. What the programs write to standard error is appended to `log_file`.
+    /// Creates a factory with one command per node. The programs' stderr is appended to `log_file`.
     pub fn new(commands: Vec<ProgramCommand>, directory: PathBuf, log_file: PathBuf) -> Programs {
-        let pool = |_| (Idle::default(), Arc::new(Semaphore::new(STARTING_AT_ONCE)));
+        let pool = |_| (Idle::default(), Arc::new(Semaphore::new(MAX_STARTING)));
         Programs { pools: commands.iter().map(pool).collect(), commands, directory, log_file }
     }
 
-    /// An idle program, or a new one, whichever is possible first.
+    /// Returns an idle program or starts a new one, whichever is possible first.
     async fn next(&self, node: usize) -> std::io::Result<Running> {
         let (idle, permits) = &self.pools[node];
         let mut returned = idle.subscribe();
         loop {
             let mut taken = None;
-            // Wakes no other client.
+            // Return `false` so that no other waiter is woken.
             idle.send_if_modified(|idle| {
                 taken = idle.pop();
                 false
@@ -143,7 +143,7 @@ impl Programs {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
         let (starting, started) = oneshot::channel();
         tokio::spawn(async move {
-            let _ = tokio::time::timeout(STARTS_WITHIN, started).await;
+            let _ = tokio::time::timeout(START_TIMEOUT, started).await;
             drop(permit);
         });
         match (child.stdin.take(), child.stdout.take()) {
@@ -169,7 +169,7 @@ impl ClientFactory for Programs {
 
 struct ProgramClient {
     process: u64,
-    /// `None` from the moment in which an answer is owed until it is here.
+    /// `None` while a reply is outstanding.
     running: Option<Running>,
     idle: Idle,
 }
@@ -183,9 +183,9 @@ impl Drop for ProgramClient {
 }
 
 impl Running {
-    /// Whether there is an answer to which there is no question. It would be taken for that to the next one.
-    async fn has_spoken_unasked(&mut self) -> bool {
-        // An empty buffer is the end of the program, of which the next question will know.
+    /// Returns whether the program has printed an unsolicited line, which would be mistaken for the next reply.
+    async fn has_unsolicited_output(&mut self) -> bool {
+        // An empty buffer means EOF, which the next request will detect.
         !is_silent(&mut self.output).await && !self.output.buffer().is_empty()
     }
 }
@@ -198,9 +198,9 @@ impl Client for ProgramClient {
                 error: error("client-ended", "the program did not answer the last operation"),
             };
         };
-        if running.has_spoken_unasked().await {
+        if running.has_unsolicited_output().await {
             let detail = "the program printed more than one line for an operation, and is replaced";
-            // Not `fail`, after which the process would go on with this client.
+            // Not `fail`: the process would then keep using this client.
             return Outcome::Info { error: error("client-failed", detail) };
         }
         running.id += 1;
@@ -217,24 +217,24 @@ impl Client for ProgramClient {
             Err(problem) => return Outcome::Fail { error: error("unsupported-value", &problem.to_string()) },
         };
         line.push(b'\n');
-        // Asked and waited for in this task: another one for each operation would cost as much as a fast program takes.
-        let mut asked = Box::pin(async move {
-            let answer = ask(&mut running, &line).await;
+        // Run in this task: spawning one per operation would cost as much as a fast program's round trip.
+        let mut pending = Box::pin(async move {
+            let answer = round_trip(&mut running, &line).await;
             running.starting = None;
             (running, answer)
         });
-        match tokio::time::timeout(timeout, &mut asked).await {
+        match tokio::time::timeout(timeout, &mut pending).await {
             Ok((running, Ok(answer))) => {
                 self.running = Some(running);
                 outcome_of(op, answer)
             }
-            // How far the program got is unknown.
+            // The program may have sent the operation before it failed.
             Ok((_, Err(problem))) => Outcome::Info { error: error("client-failed", &problem) },
             Err(_) => {
                 let idle = self.idle.clone();
                 tokio::spawn(async move {
-                    // The late answer is ignored, and the program can go on.
-                    if let Ok((running, Ok(_))) = tokio::time::timeout(ANSWERS_WITHIN, asked).await {
+                    // Discard the late reply and return the program to the pool.
+                    if let Ok((running, Ok(_))) = tokio::time::timeout(LATE_REPLY_TIMEOUT, pending).await {
                         idle.send_modify(|idle| idle.push(running));
                     }
                 });
@@ -246,19 +246,19 @@ impl Client for ProgramClient {
     async fn close(self: Box<Self>) {}
 }
 
-/// Sends a request, and waits for its answer.
-async fn ask(running: &mut Running, line: &[u8]) -> Result<Answer, String> {
+/// Sends a request and waits for its reply.
+async fn round_trip(running: &mut Running, line: &[u8]) -> Result<Completion, String> {
     if let Err(problem) = running.input.write_all(line).await {
-        return Err(ended(running, &problem.to_string()).await);
+        return Err(describe_exit(running, &problem.to_string()).await);
     }
     let mut answer = String::new();
     match running.output.read_line(&mut answer).await {
-        Ok(0) => return Err(ended(running, "it closed its standard output").await),
+        Ok(0) => return Err(describe_exit(running, "it closed its standard output").await),
         Ok(_) => {}
-        Err(problem) => return Err(ended(running, &problem.to_string()).await),
+        Err(problem) => return Err(describe_exit(running, &problem.to_string()).await),
     }
-    let parsed: Answer = serde_json::from_str(&answer).map_err(|problem| {
-        // Why something is not JSON at all helps nobody.
+    let parsed: Completion = serde_json::from_str(&answer).map_err(|problem| {
+        // Syntax errors add nothing to the quoted line.
         let why = if problem.is_data() { format!(": {problem}") } else { String::new() };
         format!("the program printed `{}`, which is not a completion{why}", answer.trim_end())
     })?;
@@ -270,21 +270,21 @@ async fn ask(running: &mut Running, line: &[u8]) -> Result<Answer, String> {
     }
 }
 
-/// How the program ended, or what else is wrong with it.
-async fn ended(running: &mut Running, otherwise: &str) -> String {
-    const ENDS_WITHIN: Duration = Duration::from_millis(100);
-    match tokio::time::timeout(ENDS_WITHIN, running.child.wait()).await {
+/// Describes how the program exited, or reports `otherwise` if it is still running.
+async fn describe_exit(running: &mut Running, otherwise: &str) -> String {
+    const EXIT_TIMEOUT: Duration = Duration::from_millis(100);
+    match tokio::time::timeout(EXIT_TIMEOUT, running.child.wait()).await {
         Ok(Ok(status)) => format!("the program ended: {status}"),
         _ => format!("the program does not answer: {otherwise}"),
     }
 }
 
-fn outcome_of(op: &Op, answer: Answer) -> Outcome {
+fn outcome_of(op: &Op, answer: Completion) -> Outcome {
     let error = answer.error.unwrap_or(Value::Nil);
     match answer.kind {
-        AnswerKind::Ok => Outcome::Ok(answer.value.unwrap_or_else(|| op.value.clone())),
-        AnswerKind::Fail => Outcome::Fail { error },
-        AnswerKind::Info => Outcome::Info { error },
+        CompletionKind::Ok => Outcome::Ok(answer.value.unwrap_or_else(|| op.value.clone())),
+        CompletionKind::Fail => Outcome::Fail { error },
+        CompletionKind::Info => Outcome::Info { error },
     }
 }
 
@@ -298,7 +298,7 @@ mod tests {
 
     use super::*;
 
-    /// A program in the shell that does `body` with each line, which is in `$line`.
+    /// Returns a factory for a shell program that runs `body` for each input line, available as `$line`.
     fn factory(directory: &std::path::Path, body: &str) -> Programs {
         let script = format!("while read -r line; do {body}; done");
         let command = ["sh", "-c", &script].map(str::to_owned).to_vec();
@@ -343,11 +343,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_that_answers_is_kept_and_one_that_does_not_is_replaced() {
-        // The number of lines that this program has had.
+        // Replies with the number of requests that this program has received.
         let count = r#"n=$((n+1)); echo "{\"type\":\"ok\",\"value\":$n}""#;
         let ok = |number| Outcome::Ok(Value::Int(number));
         assert_eq!(outcomes(count, &[read(), read()]).await, [ok(1), ok(2)]);
-        // It ends instead of its first answer, each time.
+        // Every instance exits instead of replying.
         let dies = outcomes("exit 3", &[read(), read()]).await;
         for outcome in dies {
             let Outcome::Info { error } = outcome else { panic!("{outcome:?}") };
@@ -356,11 +356,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_late_answer_is_ignored_and_its_program_goes_on() {
+    async fn a_late_reply_is_discarded_and_its_program_reused() {
         let directory = tempfile::tempdir().expect("a directory");
         let wait = directory.path().join("wait");
         std::fs::write(&wait, "").expect("written");
-        // Answers its first question when the file is gone.
+        // Holds its first reply until the file is removed.
         let body =
             r#"while [ -e wait ]; do sleep 0.01; done; n=$((n+1)); echo "{\"type\":\"ok\",\"value\":$n}""#;
         let programs = factory(directory.path(), body);
@@ -374,17 +374,17 @@ mod tests {
         assert_eq!(client.invoke(&read(), Duration::from_secs(10)).await, Outcome::Ok(Value::Int(2)));
     }
 
-    /// Programs that hold all permits, and a further client that waits. Time passes only while all tasks wait for it.
+    /// Returns clients that hold all start permits, and a further one that is waiting. Pauses tokio's clock.
     async fn with_waiting_client(
         programs: &Programs,
     ) -> (Vec<Box<dyn Client>>, impl Future<Output = Result<Box<dyn Client>, OpenError>>) {
         tokio::time::pause();
         let mut starting = Vec::new();
-        for _ in 0..STARTING_AT_ONCE {
+        for _ in 0..MAX_STARTING {
             starting.push(programs.open(0, 0).await.expect("sh is there"));
         }
         let mut next = programs.open(1, 0);
-        assert!(timeout(STARTS_WITHIN / 4, &mut next).await.is_err(), "one more has started");
+        assert!(timeout(START_TIMEOUT / 4, &mut next).await.is_err(), "one more has started");
         (starting, next)
     }
 
@@ -394,7 +394,7 @@ mod tests {
         let programs = factory(directory.path(), ":");
         let (mut starting, next) = with_waiting_client(&programs).await;
         starting.pop();
-        let _client = timeout(STARTS_WITHIN / 4, next).await.expect("woken").expect("a program");
+        let _client = timeout(START_TIMEOUT / 4, next).await.expect("woken").expect("a program");
         assert!(programs.pools[0].0.borrow().is_empty());
     }
 
@@ -403,7 +403,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let programs = factory(directory.path(), ":");
         let (_silent, next) = with_waiting_client(&programs).await;
-        timeout(STARTS_WITHIN, next).await.expect("a permit").expect("a program");
+        timeout(START_TIMEOUT, next).await.expect("a permit").expect("a program");
     }
 
     #[tokio::test]
@@ -412,19 +412,19 @@ mod tests {
             let directory = tempfile::tempdir().expect("a directory");
             let programs = factory(directory.path(), body);
             let (mut starting, next) = with_waiting_client(&programs).await;
-            // While a blocking task runs, paused time stands still: the program may take any real time.
+            // A running blocking task stops the paused clock from auto-advancing, so the program may take any real time.
             let (answered, is_answered) = oneshot::channel::<()>();
             let standstill = tokio::task::spawn_blocking(|| is_answered.blocking_recv().ok());
-            starting[0].invoke(&read(), STARTS_WITHIN).await;
+            starting[0].invoke(&read(), START_TIMEOUT).await;
             drop(answered);
             standstill.await.expect("no panic");
-            timeout(STARTS_WITHIN / 4, next).await.expect("a permit").expect("a program");
+            timeout(START_TIMEOUT / 4, next).await.expect("a permit").expect("a program");
             tokio::time::resume();
         }
     }
 
     #[tokio::test]
-    async fn a_second_answer_is_not_that_to_the_next_operation() {
+    async fn an_extra_reply_is_not_attributed_to_the_next_operation() {
         let twice = r#"echo '{"type":"ok","value":1}
 {"type":"ok","value":2}'"#;
         let [first, second, third] = &outcomes(twice, &[read(), read(), read()]).await[..] else {
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_to_another_question_is_never_accepted() {
+    async fn malformed_or_mismatched_replies_are_info() {
         for wrong in ["echo hello", r#"echo '{"id":7,"type":"ok"}'"#, r#"echo '{"type":"done"}'"#] {
             let [outcome] = &outcomes(wrong, &[read()]).await[..] else { panic!("one") };
             assert!(matches!(outcome, Outcome::Info { .. }), "{wrong}: {outcome:?}");

@@ -1,4 +1,4 @@
-//! Generators that end another one: after a number of operations, a time, a number of processes, or a success.
+//! Combinators that stop a generator after a number of operations, a duration, a number of processes, or a success.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use labrys_history::{Event, EventKind, Process};
 
 use super::{Context, Generator, Invocation, Peek, Thread};
 
-/// What is changed about another generator.
+/// Hooks that limit or delay an inner generator.
 pub(super) trait Bound: Send {
     fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek;
     fn taken(&mut self, _: &Context<'_>, _: &Invocation) {}
@@ -33,7 +33,7 @@ impl<G: Generator, B: Bound> Generator for Bounded<G, B> {
     }
 }
 
-/// How many operations are left.
+/// Number of operations remaining.
 pub(super) struct Limit(pub u64);
 
 impl Bound for Limit {
@@ -46,7 +46,7 @@ impl Bound for Limit {
     }
 }
 
-/// Exhausted as soon as it is known that the next operation would be too late, which can be before the time is over.
+/// Exhausted as soon as the next operation is known to fall after the deadline, which can be before the deadline itself.
 pub(super) struct TimeLimit {
     pub duration: Duration,
     pub end_ns: Option<u64>,
@@ -58,7 +58,7 @@ impl Bound for TimeLimit {
         let answer = if context.time_ns < end_ns { inner.peek(context) } else { Peek::Exhausted };
         match answer {
             Peek::At(at_ns) if at_ns >= end_ns => {
-                // For ever.
+                // `Exhausted` is final.
                 self.end_ns = Some(0);
                 Peek::Exhausted
             }
@@ -67,19 +67,18 @@ impl Bound for TimeLimit {
     }
 }
 
-/// A duration as the generators count it; 584 years at most.
+/// Converts to nanoseconds, saturating at 584 years.
 pub(super) fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Exhausted as soon as the *possible* processes (those that the free and busy threads of the scope are now, with those
-/// that took part) are too many: so the bound holds whichever thread would have been next. Counting starts when this
-/// generator is first asked.
+/// Exhausted once too many processes *could* have taken part, counting the current process of every thread in scope, free or
+/// busy. The bound therefore holds whichever thread runs next. Counting starts at the first peek.
 #[derive(Default)]
 pub(super) struct ProcessLimit {
     pub maximum: usize,
     pub seen: BTreeSet<Process>,
-    /// As many processes had been retired when `seen` was completed.
+    /// Number of retired processes when `seen` was last updated.
     pub retired: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! One of several generators: [`mix_weighted`] decides by lot, [`any`] by who is ready first.
+//! Choice between generators: [`mix_weighted`] picks at random, [`any`] picks the first that is ready.
 
 use labrys_history::Event;
 use labrys_seed::{Rng, Seed};
@@ -6,11 +6,11 @@ use rand::Rng as _;
 
 use super::{BoxGenerator, Context, Generator, Invocation, Peek, ThreadSet};
 
-/// The next operation is one of a random child, with probabilities in proportion to the weights, of which none is 0; children that are
-/// exhausted drop out.
+/// Takes each operation from a random child, in proportion to the weights, which must be non-zero. Exhausted children are
+/// dropped.
 ///
-/// The lot is drawn once per operation. If the child that was drawn is pending, so is the mix: mix what runs on the same
-/// threads, and use [`any`] otherwise.
+/// The child is chosen once per operation. If it is pending, so is the mix: only mix generators that share their threads, and use
+/// [`any`] otherwise.
 pub fn mix_weighted(seed: Seed, children: Vec<(u32, BoxGenerator)>) -> impl Generator {
     let mut mix = Mix { rng: seed.rng(), children, drawn: 0 };
     mix.draw();
@@ -29,14 +29,14 @@ impl Mix {
         if total == 0 {
             return;
         }
-        let mut lot = self.rng.random_range(0..total);
+        let mut roll = self.rng.random_range(0..total);
         for (position, (weight, _)) in self.children.iter().enumerate() {
             let weight = u64::from(*weight);
-            if lot < weight {
+            if roll < weight {
                 self.drawn = position;
                 return;
             }
-            lot -= weight;
+            roll -= weight;
         }
     }
 }
@@ -68,33 +68,33 @@ impl Generator for Mix {
     }
 }
 
-/// Whichever child is ready first. Among those that are ready at the same time (the past counts as now) it draws lots, so
-/// that nobody starves; exhausted when all are.
+/// Takes each operation from the child that is ready first. Ties are broken at random, so no child starves; times in the past
+/// count as now. Exhausted when all children are.
 pub fn any(children: Vec<BoxGenerator>) -> impl Generator {
     Split::new(move |scope| {
         children.into_iter().map(|child| Part { threads: scope.clone(), weight: 1, child }).collect()
     })
 }
 
-/// Parts of the threads, each with a generator of its own. Whichever is ready first has the next operation.
+/// Runs one generator on each subset of the threads, and takes the next operation from the first that is ready.
 pub(super) struct Split {
-    /// Divides the scope, when it is first known.
+    /// Partitions the scope on the first peek.
     divide: Option<Box<dyn FnOnce(&ThreadSet) -> Vec<Part> + Send>>,
     parts: Vec<Part>,
     chosen: Option<usize>,
-    /// A part without a free thread is not asked: with hundreds of parts, asking is what takes time.
+    /// Skip parts that have no free thread. With hundreds of parts, peeking dominates the cost.
     pub skips_busy: bool,
 }
 
 pub(super) struct Part {
     pub threads: ThreadSet,
-    /// Of parts that are ready at the same time, each is chosen in proportion to this.
+    /// Weight for breaking ties between parts.
     weight: u64,
     child: BoxGenerator,
 }
 
 impl Part {
-    /// A part whose weight is the number of its threads.
+    /// Creates a part weighted by its number of threads.
     pub fn of(threads: ThreadSet, child: BoxGenerator) -> Part {
         Part { weight: threads.len() as u64, threads, child }
     }
@@ -111,16 +111,16 @@ impl Generator for Split {
         if let Some(divide) = self.divide.take() {
             self.parts = divide(context.scope());
         }
-        let mut soonest = Soonest { context, candidates: 0, best: None, weight: 0 };
+        let mut earliest = Earliest { context, candidates: 0, best: None, weight: 0 };
         self.parts.retain_mut(|part| {
             let answer = match self.skips_busy && !context.any_free_in(&part.threads) {
                 true => Peek::Pending,
                 false => part.child.peek(&context.restricted(&part.threads)),
             };
-            soonest.offer(answer, part.weight)
+            earliest.offer(answer, part.weight)
         });
-        self.chosen = soonest.best.map(|(_, position)| position);
-        match soonest.best {
+        self.chosen = earliest.best.map(|(_, position)| position);
+        match earliest.best {
             Some((at_ns, _)) => Peek::At(at_ns),
             None if self.parts.is_empty() => Peek::Exhausted,
             None => Peek::Pending,
@@ -141,19 +141,19 @@ impl Generator for Split {
     }
 }
 
-/// Which of several answers to a peek is the soonest, ties broken by weighted lots (reservoir sampling of one element;
-/// Vitter, "Random sampling with a reservoir", 1985).
+/// Selects the earliest of several peek results, breaking ties by weighted reservoir sampling (Vitter, "Random sampling with a
+/// reservoir", 1985).
 ///
-/// Candidates are counted from 0 without those that are exhausted, as in a list from which those are dropped.
-struct Soonest<'c, 'a> {
+/// Candidates are numbered from 0, skipping exhausted ones, to match the list after those are removed.
+struct Earliest<'c, 'a> {
     context: &'c Context<'a>,
     candidates: usize,
     best: Option<(u64, usize)>,
     weight: u64,
 }
 
-impl Soonest<'_, '_> {
-    /// Takes the answer of the next candidate into account; whether it is still alive.
+impl Earliest<'_, '_> {
+    /// Considers the next candidate. Returns `false` if it is exhausted.
     fn offer(&mut self, answer: Peek, weight: u64) -> bool {
         if let Peek::At(at_ns) = answer {
             self.consider(at_ns, weight);

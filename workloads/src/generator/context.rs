@@ -1,19 +1,19 @@
-//! What a generator knows of the world: the time, the threads, and who they are.
+//! A generator's view of the run: the time, the threads, and their current processes.
 
 use labrys_history::{Event, Process};
 use labrys_seed::Seed;
 use smallvec::SmallVec;
 
-/// A thread of work: carries out one operation at a time, under the name of its current process.
+/// A logical thread. Runs one operation at a time as its current process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Thread {
     /// A thread with a client, numbered from 0.
     Client(usize),
-    /// The one thread that breaks things.
+    /// The thread that injects faults.
     Nemesis,
 }
 
-/// A set of threads, as bits: a restriction costs a few instructions per 64 threads, without allocation up to 128 client threads.
+/// A bitset of threads. Intersection costs a few instructions per 64 threads, and does not allocate for up to 128 client threads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ThreadSet {
     clients: SmallVec<[u64; 2]>,
@@ -23,7 +23,7 @@ pub(crate) struct ThreadSet {
 const WORD_BITS: usize = u64::BITS as usize;
 
 impl ThreadSet {
-    /// `count` client threads from 0 on, and the nemesis.
+    /// Returns the client threads `0..client_count` and the nemesis.
     pub fn all(client_count: usize) -> ThreadSet {
         let mut set: ThreadSet = (0..client_count).map(Thread::Client).collect();
         set.nemesis = true;
@@ -78,7 +78,7 @@ impl ThreadSet {
         !self.nemesis && self.clients.iter().all(|word| *word == 0)
     }
 
-    /// The threads in order, the nemesis last.
+    /// Iterates in order, with the nemesis last.
     pub fn iter(&self) -> impl Iterator<Item = Thread> + '_ {
         self.clients().map(Thread::Client).chain(self.nemesis.then_some(Thread::Nemesis))
     }
@@ -98,11 +98,11 @@ impl FromIterator<Thread> for ThreadSet {
     }
 }
 
-/// The threads of a run: which are free, and which process each of them is. The interpreter's book-keeping.
+/// The interpreter's record of which threads are free and of each thread's current process.
 ///
-/// A thread begins as the process of its own number. After an operation that ended `info` the process is retired, and the
-/// thread goes on as that process plus the number of client threads (Jepsen's rule), so that a process number modulo the
-/// number of threads is always the thread.
+/// Thread `n` starts as process `n`. When an operation completes as `info`, its process is retired and the thread continues as
+/// that process plus the number of client threads, as in Jepsen. A process number modulo the thread count is therefore always its
+/// thread.
 #[derive(Clone, Debug)]
 pub struct Threads {
     all: ThreadSet,
@@ -115,8 +115,8 @@ pub struct Threads {
 }
 
 impl Threads {
-    /// `client_count` client threads and a nemesis, all free. `seed` decides which of several free threads gets an
-    /// operation, and which of several ready generators is asked for it.
+    /// Creates `client_count` client threads and a nemesis, all free. `seed` breaks ties between free threads and between ready
+    /// generators.
     pub fn new(client_count: usize, seed: Seed) -> Threads {
         Threads {
             all: ThreadSet::all(client_count),
@@ -129,12 +129,12 @@ impl Threads {
         }
     }
 
-    /// The view of all threads at `time_ns` since the start of the run.
+    /// Returns a context that covers all threads, `time_ns` after the start of the run.
     pub fn context(&self, time_ns: u64) -> Context<'_> {
         Context { time_ns, threads: self, scope: self.all.clone(), draw: self.draw }
     }
 
-    /// `thread` begins an operation.
+    /// Marks `thread` as busy.
     pub fn occupy(&mut self, thread: Thread) {
         assert!(self.free.contains(thread), "{thread:?} already has an operation");
         self.free.remove(thread);
@@ -142,9 +142,9 @@ impl Threads {
         self.draw = self.seed.fork_index(self.taken).0;
     }
 
-    /// The operation of `thread` ended. With `retire` (it ended `info`) the thread becomes a new process; not the nemesis.
+    /// Marks `thread` as free. If `retire` is set (the outcome was `info`), a client thread gets a new process.
     pub fn release(&mut self, thread: Thread, retire: bool) {
-        assert!(!self.free.contains(thread), "{thread:?} has no operation that could end");
+        assert!(!self.free.contains(thread), "{thread:?} has no operation in flight");
         self.free.insert(thread);
         if let (Thread::Client(number), true) = (thread, retire) {
             self.processes[number] += self.processes.len() as u64;
@@ -152,7 +152,7 @@ impl Threads {
         }
     }
 
-    /// The process that `thread` is now.
+    /// Returns the current process of `thread`.
     pub fn process(&self, thread: Thread) -> Process {
         match thread {
             Thread::Client(number) => Process::Client(self.processes[number]),
@@ -160,7 +160,7 @@ impl Threads {
         }
     }
 
-    /// The thread that `process` is or was; `None` for other named processes.
+    /// Returns the thread of a current or retired process, or `None` for a named process other than the nemesis.
     pub fn thread_of(&self, process: &Process) -> Option<Thread> {
         match process {
             Process::Client(number) => {
@@ -171,23 +171,23 @@ impl Threads {
         }
     }
 
-    /// Number of client threads.
+    /// Returns the number of client threads.
     pub fn client_count(&self) -> usize {
         self.processes.len()
     }
 
-    /// How many processes have been retired.
+    /// Returns the number of retired processes.
     pub fn retired(&self) -> u64 {
         self.retired
     }
 
-    /// Whether no operation is in flight.
+    /// Returns whether no operation is in flight.
     pub fn is_idle(&self) -> bool {
         self.all == self.free
     }
 }
 
-/// What a generator may know and use now.
+/// The current time and the threads available to a generator.
 #[derive(Clone, Debug)]
 pub struct Context<'a> {
     /// Nanoseconds since the start of the run.
@@ -198,22 +198,22 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// The threads that may be used here, free or not.
+    /// Returns the threads that this generator may use, free or busy.
     pub(crate) fn scope(&self) -> &ThreadSet {
         &self.scope
     }
 
-    /// The threads of the whole run.
+    /// Returns all threads of the run.
     pub fn threads(&self) -> &'a Threads {
         self.threads
     }
 
-    /// Whether a thread of the scope is free.
+    /// Returns whether any thread in scope is free.
     pub fn any_free(&self) -> bool {
         self.any_free_in(&self.scope)
     }
 
-    /// Whether a thread that is both in the scope and in `set` is free.
+    /// Returns whether any thread that is both in scope and in `set` is free.
     pub(crate) fn any_free_in(&self, set: &ThreadSet) -> bool {
         let free = &self.threads.free;
         let words = self.scope.clients.iter().zip(&set.clients).zip(&free.clients);
@@ -221,18 +221,18 @@ impl<'a> Context<'a> {
             || words.into_iter().any(|((a, b), c)| a & b & c != 0)
     }
 
-    /// Whether all threads of the scope are free.
+    /// Returns whether all threads in scope are free.
     pub fn all_free(&self) -> bool {
         self.free() == self.scope
     }
 
-    /// The free threads of the scope.
+    /// Returns the free threads in scope.
     pub(crate) fn free(&self) -> ThreadSet {
         self.scope.intersection(&self.threads.free)
     }
 
-    /// One of the free threads of the scope, each with the same probability: were it always the first, a slow workload
-    /// would use one thread, hence one node, only.
+    /// Picks a free thread in scope uniformly at random. Always picking the first would confine a slow workload to one thread,
+    /// and hence to one node.
     pub fn choose_free(&self) -> Option<Thread> {
         let free = self.free();
         let mut rank = (self.draw % free.len().max(1) as u64) as u32;
@@ -246,22 +246,22 @@ impl<'a> Context<'a> {
         free.nemesis.then_some(Thread::Nemesis)
     }
 
-    /// The process that `thread` is now.
+    /// Returns the current process of `thread`.
     pub fn process(&self, thread: Thread) -> Process {
         self.threads.process(thread)
     }
 
-    /// The thread of an event.
+    /// Returns the thread that produced `event`.
     pub fn thread_of(&self, event: &Event) -> Option<Thread> {
         self.threads.thread_of(&event.process)
     }
 
-    /// The view of a part of the threads: those of the scope that are in `set`. Its choices are independent of those made here.
+    /// Narrows the scope to `set`. Random choices in the new context are independent of those in this one.
     pub(crate) fn restricted(&self, set: &ThreadSet) -> Context<'a> {
         Context { scope: self.scope.intersection(set), draw: Seed(self.draw).fork_index(0).0, ..*self }
     }
 
-    /// The random number `index` of this moment: the same until the next operation is taken, then another one.
+    /// Returns the `index`-th random number of this step. It stays the same until the next operation is taken.
     pub fn draw(&self, index: u64) -> u64 {
         Seed(self.draw).fork_index(index.wrapping_add(1)).0
     }

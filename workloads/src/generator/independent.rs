@@ -1,9 +1,8 @@
 //! Independent keys: many short histories instead of a long one.
 //!
-//! Deciding whether a history is linearizable is exponential in its concurrency and grows with its length, but
-//! linearizability is local (Herlihy and Wing, "Linearizability", TOPLAS 1990, theorem 1): keys can be checked one by
-//! one. So the threads are split into groups, each group works on a key of its own for a while, and then goes on to the
-//! next.
+//! The cost of checking linearizability is exponential in a history's concurrency and grows with its length. But linearizability
+//! is local (Herlihy and Wing, "Linearizability", TOPLAS 1990, theorem 1), so keys can be checked separately. The threads are
+//! split into groups, and each group works on its own key for a while before it moves to the next.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,12 +11,12 @@ use labrys_history::{Event, Value};
 use super::choice::{Part, Split};
 use super::{BoxGenerator, Context, Generator, Invocation, Peek, Thread};
 
-/// Groups of `threads_per_key` client threads (at least one), each working on one key at a time with the generator that
-/// `make` makes for it. When that is exhausted, the group takes the next of `keys`; all is exhausted when there is none and
-/// all groups are done. The operations of `make(key)` have no key; they are given it.
+/// Splits the client threads into groups of `threads_per_key` (at least one). Each group runs `make(key)` until it is exhausted,
+/// and then takes the next of `keys`. The key is attached to every operation. Exhausted when no keys remain and all groups are
+/// done.
 ///
-/// The threads are those of the scope in order; what remains of a division belongs to the last group, and fewer threads than
-/// one group needs are one group.
+/// Threads are assigned in order, and the last group gets the remainder. With fewer than `threads_per_key` threads there is one
+/// group.
 pub fn concurrent_keys(
     threads_per_key: usize,
     keys: impl IntoIterator<Item = Value, IntoIter: Send + 'static>,
@@ -39,17 +38,17 @@ pub fn concurrent_keys(
     all
 }
 
-/// The keys that are still to come, each with its generator. All groups take from them.
+/// The remaining keys with their generators, shared by all groups.
 type Keys = Arc<Mutex<dyn Iterator<Item = (BoxGenerator, Value)> + Send>>;
 
-/// One key after the other.
+/// A group of threads that works through keys one at a time.
 struct Group {
     keys: Keys,
     current: Option<(BoxGenerator, Value)>,
 }
 
 impl Generator for Group {
-    /// The answer of the current key's generator, or of the first following one that is not exhausted.
+    /// Peeks the current key's generator, advancing past exhausted keys.
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         loop {
             match self.current.as_mut().map(|(generator, _)| generator.peek(context)) {
@@ -71,7 +70,7 @@ impl Generator for Group {
         invocation
     }
 
-    /// A completion that comes when its group is already on the next key is nobody's.
+    /// Ignores completions that arrive after the group has moved to another key.
     fn update(&mut self, context: &Context<'_>, event: &Event) {
         if let Some((generator, key)) = &mut self.current
             && event.key.as_ref() == Some(key)

@@ -1,22 +1,21 @@
-//! Generators: what to do next, as pure state machines.
+//! Generators: pure state machines that decide which operation runs next, on which thread and when.
 //!
-//! A generator decides which operation is done next, by which thread and when. It has no clock, no threads and no
-//! clients: the interpreter (the real one of the harness, the simulator's, or [`crate::testing`]) has them, and tells the
-//! generator through a [`Context`] what time it is and which threads are free, and through [`Generator::update`] how
-//! operations ended. Same seed and same completions (contents and times), same operations.
+//! A generator has no clock, threads or clients. Those belong to the interpreter (the harness's, the simulator's, or
+//! [`crate::testing`]), which passes the time and the free threads in a [`Context`] and reports completions through
+//! [`Generator::update`]. The same seed and the same completions at the same times produce the same operations.
 //!
-//! The idea, and most names, are those of Jepsen's generators. There, asking for an operation gives the operation *and* the
-//! generator's next state, and whoever does not like the operation drops both. Here a generator has one state, so it is asked for
-//! *when*, and never for *what*: [`any`], [`reserve`] and [`concurrent_keys`] ask several children and use one of them, and what the others
-//! had proposed would be lost, or old when its turn comes.
+//! The design and most names come from Jepsen. A Jepsen generator is immutable: it returns an operation together with its next
+//! state, and the caller can discard both. Ours are mutable, so [`Generator::peek`] returns only *when* the next operation is
+//! due, never the operation. [`any`], [`reserve`] and [`concurrent_keys`] peek several children and take from one; operations
+//! proposed by the others would be lost or go stale.
 //!
-//! What must be decided in order to answer (which child of a [`mix_weighted`] is next, how long the gap of a
-//! [`stagger`](GeneratorExt::stagger) is) is drawn once per operation taken, so how often an interpreter asks does not influence anything.
+//! Random choices that a peek depends on (the next child of a [`mix_weighted`], the next gap of a
+//! [`stagger`](GeneratorExt::stagger)) are made once per operation taken, so the number of peeks has no effect.
 //!
 //! - `Exhausted` is final.
-//! - `Pending` means "not before another completion"; something that only waits for a time says so with `At`. An
-//!   interpreter with nothing in flight may treat `Pending` as an error: nothing could ever change it.
-//! - Completions reach every generator that could have taken the operation, invocations none: who took it knows.
+//! - `Pending` means "not before another completion". A generator that only waits for a time returns `At`. An interpreter with
+//!   nothing in flight may treat `Pending` as a deadlock.
+//! - A completion is delivered to every generator that could have produced the operation. Invocations are not delivered.
 
 mod bounds;
 mod choice;
@@ -44,45 +43,47 @@ use self::bounds::Bounded;
 use self::context::ThreadSet;
 use crate::Op;
 
-/// The answer of [`Generator::peek`].
+/// The result of [`Generator::peek`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peek {
-    /// The next operation can be invoked at this time, in nanoseconds since the start; never before the context's time.
+    /// The next operation is due at this time, in nanoseconds since the start of the run. Never before the context's time.
     At(u64),
-    /// Not before another operation has completed.
+    /// No operation is available until another one completes.
     Pending,
-    /// Never again.
+    /// There will be no more operations.
     Exhausted,
 }
 
-/// An operation that a thread is to carry out now.
+/// An operation assigned to a thread, to be run now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invocation {
-    /// The thread, which was free.
+    /// The thread, which must be free.
     pub thread: Thread,
-    /// The process that the thread is at the moment.
+    /// The thread's current process.
     pub process: Process,
-    /// What to do.
+    /// The operation.
     pub op: Op,
 }
 
-/// What to do next. See the [module](self) for the rules.
+/// A source of operations. See the [module documentation](self) for the contract.
 pub trait Generator: Send {
-    /// When the next operation could be invoked, if nothing but the time changed. Commits to nothing, and is cheap: it is called
-    /// at least once per operation.
+    /// Returns when the next operation is due, assuming that only time passes. Must be cheap and idempotent: it is called at
+    /// least once per operation.
     fn peek(&mut self, context: &Context<'_>) -> Peek;
 
-    /// The operation, for a thread that is free. Only right after `peek` said [`Peek::At`] a time that is not after the time of the same
-    /// context; otherwise it may panic.
+    /// Returns the next operation, assigned to a free thread.
+    ///
+    /// # Panics
+    /// May panic unless `peek` has just returned [`Peek::At`] with a time no later than that of the same context.
     fn take(&mut self, context: &Context<'_>) -> Invocation;
 
-    /// An operation completed. `context` already has its thread free and, after an `info`, its new process.
+    /// Reports a completion. In `context` its thread is already free and, after an `info`, has its new process.
     fn update(&mut self, context: &Context<'_>, event: &Event) {
         let _ = (context, event);
     }
 }
 
-/// Any generator.
+/// A boxed generator.
 pub type BoxGenerator = Box<dyn Generator>;
 
 impl<G: Generator + ?Sized> Generator for Box<G> {
@@ -99,41 +100,41 @@ impl<G: Generator + ?Sized> Generator for Box<G> {
     }
 }
 
-/// The combinators of one generator, as methods.
+/// Combinators that wrap a single generator.
 pub trait GeneratorExt: Generator + Sized + 'static {
-    /// Boxed, for the combinators of several generators.
+    /// Boxes the generator, for combinators that take several.
     fn boxed(self) -> BoxGenerator {
         Box::new(self)
     }
 
-    /// At most `operations` operations.
+    /// Stops after `operations` operations.
     fn limit(self, operations: u64) -> impl Generator + 'static {
         Bounded(self, bounds::Limit(operations))
     }
 
-    /// Operations only within `duration` of the first time that this generator is asked; the end is exclusive.
+    /// Stops `duration` after the first peek. The deadline is exclusive.
     fn time_limit(self, duration: Duration) -> impl Generator + 'static {
         Bounded(self, bounds::TimeLimit { duration, end_ns: None })
     }
 
-    /// Operations of at most `processes` different processes: bounds how many can end `info`, each of which makes the
-    /// search for a linearization harder.
+    /// Stops before more than `processes` processes could take part. This bounds the number of `info` outcomes, each of which
+    /// makes the search for a linearization harder.
     fn process_limit(self, processes: usize) -> impl Generator + 'static {
         Bounded(self, bounds::ProcessLimit { maximum: processes, ..Default::default() })
     }
 
-    /// Until one of its operations ended `ok`; of the nemesis none does. With several free threads, several can be in flight at once.
+    /// Stops once one of its operations completes as `ok`, which nemesis operations never do. With several free threads, several
+    /// attempts can be in flight.
     fn until_ok(self) -> impl Generator + 'static {
         Bounded(self, bounds::UntilOk::default())
     }
 
-    /// At the times of a Poisson process, one operation per `mean` on average, over all threads together. The first one, too, comes
-    /// after a gap.
+    /// Spaces operations as a Poisson process with a mean gap of `mean` across all threads. The first operation is delayed too.
     fn stagger(self, mean: Duration, seed: Seed) -> impl Generator + 'static {
         Bounded(self, pace::Stagger::new(mean, seed))
     }
 
-    /// On the threads that `belongs` says only.
+    /// Restricts the generator to the threads for which `belongs` returns `true`.
     fn on_threads(self, belongs: impl Fn(Thread) -> bool + Send + 'static) -> impl Generator + 'static {
         threads::OnThreads::new(self, belongs)
     }

@@ -1,4 +1,4 @@
-//! The leaves: generators that make operations themselves. Each is ready whenever a thread of its scope is free.
+//! Leaf generators, which produce operations. Each is ready whenever a thread in its scope is free.
 
 use std::iter::Peekable;
 
@@ -7,33 +7,33 @@ use labrys_seed::{Rng, Seed};
 use super::{Context, Generator, Invocation, Peek};
 use crate::Op;
 
-/// When a leaf is ready that needs nothing but a free thread.
+/// Implements `peek` for a generator that needs only a free thread.
 pub(crate) fn when_free(context: &Context<'_>) -> Peek {
     if context.any_free() { Peek::At(context.time_ns) } else { Peek::Pending }
 }
 
-/// `op` on a free thread.
+/// Assigns `op` to a random free thread.
 pub(crate) fn assign(context: &Context<'_>, op: Op) -> Invocation {
     let thread = context.choose_free().expect("an operation is only taken while a thread is free");
     Invocation { thread, process: context.process(thread), op }
 }
 
-/// `op`, for ever.
+/// Repeats `op` forever.
 pub fn repeat(op: Op) -> impl Generator {
     from_iter(std::iter::repeat(op))
 }
 
-/// Whatever `make` makes, for ever. It is called once per operation taken, with the stream of `seed`.
+/// Calls `make` once per operation taken, forever, with an RNG seeded from `seed`.
 pub fn from_fn(seed: Seed, make: impl FnMut(&mut Rng) -> Op + Send) -> impl Generator {
-    Made { rng: seed.rng(), make }
+    FromFn { rng: seed.rng(), make }
 }
 
-struct Made<F> {
+struct FromFn<F> {
     rng: Rng,
     make: F,
 }
 
-impl<F: FnMut(&mut Rng) -> Op + Send> Generator for Made<F> {
+impl<F: FnMut(&mut Rng) -> Op + Send> Generator for FromFn<F> {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         when_free(context)
     }
@@ -44,16 +44,16 @@ impl<F: FnMut(&mut Rng) -> Op + Send> Generator for Made<F> {
     }
 }
 
-/// The operations of an iterator, in order. It is one step ahead of what was taken.
+/// Yields the operations of an iterator in order, reading one item ahead.
 pub fn from_iter<I: IntoIterator<Item = Op, IntoIter: Send>>(operations: I) -> impl Generator {
-    Iterated { operations: operations.into_iter().peekable() }
+    FromIter { operations: operations.into_iter().peekable() }
 }
 
-struct Iterated<I: Iterator<Item = Op>> {
+struct FromIter<I: Iterator<Item = Op>> {
     operations: Peekable<I>,
 }
 
-impl<I: Iterator<Item = Op> + Send> Generator for Iterated<I> {
+impl<I: Iterator<Item = Op> + Send> Generator for FromIter<I> {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         if self.operations.peek().is_none() { Peek::Exhausted } else { when_free(context) }
     }

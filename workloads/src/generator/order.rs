@@ -1,4 +1,4 @@
-//! One generator after the other.
+//! Sequential composition of generators.
 
 use std::collections::VecDeque;
 
@@ -6,26 +6,26 @@ use labrys_history::Event;
 
 use super::{BoxGenerator, Context, Generator, Invocation, Peek};
 
-/// Each generator when the one before it is exhausted *and* all threads of the scope are free.
+/// Runs `children` in order. Each starts once its predecessor is exhausted *and* all threads in scope are free.
 pub fn phases(children: Vec<BoxGenerator>) -> impl Generator {
-    Phases { children: children.into(), has_begun: false }
+    Phases { children: children.into(), has_started: false }
 }
 
 struct Phases {
     children: VecDeque<BoxGenerator>,
-    /// The first of them.
-    has_begun: bool,
+    /// Whether the front child has started.
+    has_started: bool,
 }
 
 impl Generator for Phases {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         while let Some(child) = self.children.front_mut() {
-            self.has_begun = self.has_begun || context.all_free();
-            match self.has_begun.then(|| child.peek(context)) {
+            self.has_started = self.has_started || context.all_free();
+            match self.has_started.then(|| child.peek(context)) {
                 None => return Peek::Pending,
                 Some(Peek::Exhausted) => {
                     self.children.pop_front();
-                    self.has_begun = false;
+                    self.has_started = false;
                 }
                 Some(answer) => return answer,
             }
@@ -45,8 +45,8 @@ impl Generator for Phases {
     }
 }
 
-/// `make(0)`, then `make(1)`, and so on, each as soon as the one before it is exhausted. Ends, instead of turning for ever,
-/// at the first that is exhausted before it gave anything.
+/// Runs `make(0)`, `make(1)` and so on, each as soon as its predecessor is exhausted. Stops at the first that is exhausted from
+/// the start, which would otherwise loop forever.
 pub fn cycle<G: Generator>(make: impl FnMut(u64) -> G + Send) -> impl Generator {
     Cycle { make, round: 0, current: None, ended: false }
 }

@@ -1,4 +1,4 @@
-//! How fast.
+//! Rate limiting.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use rand::Rng as _;
 use super::bounds::{Bound, nanoseconds};
 use super::{Context, Generator, Invocation, Peek};
 
-/// The natural logarithm of a normal number in (0, 1], to about 1e-10, by additions, multiplications and one division only: the
-/// one of the standard library is the platform's, and its last bit, hence a run, differs from machine to machine.
+/// Returns the natural logarithm of a normal float in (0, 1], to about 1e-10, using only basic arithmetic. `f64::ln` is
+/// platform-dependent in its last bit, which would make runs differ between machines.
 ///
 /// x = m·2^e with m in [1, 2); ln m = 2·artanh((m − 1)/(m + 1)), whose series converges with ((m − 1)/(m + 1))² ≤ 1/9.
 fn portable_ln(x: f64) -> f64 {
@@ -22,9 +22,8 @@ fn portable_ln(x: f64) -> f64 {
     f64::from(exponent) * std::f64::consts::LN_2 + 2.0 * t * series
 }
 
-/// How far a stagger may fall behind its plan and still catch up. Timers of an operating system wake up a millisecond or
-/// so late, which must not slow a fast stagger down; but after a second in which every thread was stuck there must not
-/// follow a second's worth of operations at once.
+/// Maximum lag that a stagger makes up for. OS timers fire about a millisecond late, which must not lower a high rate. But after
+/// all threads have been stuck for a second, a second's worth of operations must not follow in one burst.
 const CATCH_UP_NS: u64 = 10_000_000;
 
 pub(super) struct Stagger {
@@ -38,7 +37,7 @@ impl Stagger {
         Stagger { mean_ns: nanoseconds(mean), rng: seed.rng(), next_ns: None }
     }
 
-    /// After a gap that is drawn by inversion: `-mean · ln(u)` for uniform u in (0, 1].
+    /// Returns `time_ns` plus an exponential gap, sampled by inversion: `-mean · ln(u)` for uniform u in (0, 1].
     fn after(&mut self, time_ns: u64) -> u64 {
         let uniform = 1.0 - self.rng.random::<f64>();
         time_ns.saturating_add((-(self.mean_ns as f64) * portable_ln(uniform)) as u64)
@@ -66,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_portable_logarithm_is_the_logarithm() {
+    fn portable_ln_matches_std() {
         for numerator in 1..=10_000 {
             let x = f64::from(numerator) / 10_000.0;
             assert!((portable_ln(x) - x.ln()).abs() < 1e-9, "{x}: {} {}", portable_ln(x), x.ln());

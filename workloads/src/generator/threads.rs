@@ -1,16 +1,16 @@
-//! Who: generators that give parts of the threads to other generators.
+//! Combinators that route generators to subsets of the threads.
 
 use labrys_history::Event;
 
 use super::choice::{Part, Split};
 use super::{BoxGenerator, Context, Generator, GeneratorExt, Invocation, Peek, Thread, ThreadSet};
 
-/// `inner` on the client threads only.
+/// Restricts `inner` to the client threads.
 pub fn clients(inner: impl Generator + 'static) -> impl Generator {
     inner.on_threads(|thread| matches!(thread, Thread::Client(_)))
 }
 
-/// `inner` on the nemesis only.
+/// Restricts `inner` to the nemesis thread.
 pub fn nemesis(inner: impl Generator + 'static) -> impl Generator {
     inner.on_threads(|thread| thread == Thread::Nemesis)
 }
@@ -18,7 +18,7 @@ pub fn nemesis(inner: impl Generator + 'static) -> impl Generator {
 pub(super) struct OnThreads<G, F> {
     inner: G,
     belongs: F,
-    /// The threads of the run for which `belongs` holds, from the first question on.
+    /// The threads for which `belongs` holds, computed on first use.
     set: Option<ThreadSet>,
 }
 
@@ -55,11 +55,11 @@ impl<G: Generator, F: Fn(Thread) -> bool + Send> Generator for OnThreads<G, F> {
     }
 }
 
-/// Gives the first `n` client threads of the scope to the first generator, the next to the second, and so on; the
-/// remaining ones to `rest`. Use it so that a slow kind of operation cannot occupy all threads.
+/// Reserves the given number of client threads for each of `parts`, in order, and gives the remainder to `rest`. This keeps a
+/// slow kind of operation from occupying every thread.
 ///
-/// Where there are fewer threads than were asked for, the later parts get fewer or none (and those without a thread are
-/// as good as exhausted). The nemesis belongs to nobody.
+/// If there are too few threads, later parts get fewer or none; a part without threads counts as exhausted. The nemesis is not
+/// assigned.
 pub fn reserve(parts: Vec<(usize, BoxGenerator)>, rest: BoxGenerator) -> impl Generator {
     Split::new(move |scope| {
         let mut threads = scope.clients().map(Thread::Client);
@@ -69,7 +69,7 @@ pub fn reserve(parts: Vec<(usize, BoxGenerator)>, rest: BoxGenerator) -> impl Ge
     })
 }
 
-/// For every thread of the scope (the nemesis included, where it is in it) a generator of its own.
+/// Runs a separate generator on each thread in scope, including the nemesis.
 pub fn each_thread(mut make: impl FnMut(Thread) -> BoxGenerator + Send + 'static) -> impl Generator {
     Split::new(move |scope| {
         scope.iter().map(|thread| Part::of([thread].into_iter().collect(), make(thread))).collect()

@@ -1,21 +1,20 @@
-//! The workloads `set`, `counter`, `queue` and `ids`: keys to which clients add. What is lost or added twice from a set or a counter shows in every
-//! later read, at the latest in the one with which the run ends. What is still in a queue at the end is not checked.
+//! The `set`, `counter`, `queue` and `ids` workloads, in which clients add to keys. A lost or duplicated addition to a set or
+//! counter shows in every later read, including the final one. Elements left in a queue at the end are not checked.
 //!
-//! Groups of threads, each on a key of its own. A third of the operations reads a set or a counter; two thirds take an element out of a queue.
-//! Identifiers are different: all clients get them from a few generators, which stay the same in the whole run, so that they go through all faults.
-//!
-//! Functions and values in the history:
+//! Each group of threads works on its own key. For sets and counters, a third of the operations are reads; for queues, two thirds
+//! are dequeues. In `ids`, all clients share a few ID generators for the whole run, so that each generator is exposed to every
+//! fault.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
-//! | `add` (set) | the element; none comes twice | the same |
+//! | `add` (set) | a unique element | the same |
 //! | `increment` (counter) | 1 | the same |
-//! | `read` | what the key holds if it does not exist: `[]` or 0 | what the key holds: all elements, or the number |
-//! | `enqueue` (queue) | the element; none comes twice | the same |
-//! | `dequeue` | nil | the oldest element, which is taken out; nil if there is none |
-//! | `generate` (ids) | nil | an identifier that the key has not given before |
+//! | `read` | the default for a missing key: `[]` or 0 | all elements, or the count |
+//! | `enqueue` (queue) | a unique element | the same |
+//! | `dequeue` | nil | the oldest element, which is removed; nil if the queue is empty |
+//! | `generate` (ids) | nil | an ID that this key has not returned before |
 //!
-//! The models have the names of the workloads; that of `ids` is `unique-ids`.
+//! Each model is named after its workload, except `unique-ids` for `ids`.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -24,7 +23,7 @@ use labrys_history::Value;
 use labrys_seed::Seed;
 use rand::Rng as _;
 
-use super::{Workload, WorkloadOptions, at_the_end};
+use super::{Workload, WorkloadOptions, final_phase};
 use crate::Op;
 use crate::generator::{GeneratorExt, from_fn, from_iter, mix_weighted, repeat};
 
@@ -32,22 +31,22 @@ pub(crate) const SET: &str = "set";
 pub(crate) const COUNTER: &str = "counter";
 pub(crate) const QUEUE: &str = "queue";
 pub(crate) const IDS: &str = "ids";
-/// The function that takes the oldest element out of a queue.
+/// Name of the function that removes the oldest element of a queue.
 pub const DEQUEUE: &str = "dequeue";
 
-/// An addition; reads are those of the register.
+/// An operation that adds to a key. Reads are register reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Addition {
-    /// This shall be one more element of what the key holds.
+    /// Adds an element to a set or queue.
     Element(Value),
-    /// The number that the key holds shall be greater by this.
+    /// Increments a counter by this amount.
     Number(i64),
-    /// The client shall get an identifier that the key has not given before.
+    /// Generates a unique ID.
     Identifier,
 }
 
 impl Addition {
-    /// What `op` asks for; `None` if it is no addition.
+    /// Parses `op`, or returns `None` if it is not an addition.
     pub fn parse(op: &Op) -> Option<Addition> {
         match &*op.f {
             "add" | "enqueue" => Some(Addition::Element(op.value.clone())),
@@ -64,7 +63,7 @@ pub(crate) fn set(options: &WorkloadOptions) -> Workload {
 }
 
 pub(crate) fn counter(options: &WorkloadOptions) -> Workload {
-    // Always the same number: which of several different ones make up a total is hard to say.
+    // Always increment by 1: with mixed amounts, explaining a total is a subset-sum problem.
     build(COUNTER, (1, Op::new("read", Value::Int(0))), |_| Op::new("increment", Value::Int(1)), options)
 }
 
@@ -79,11 +78,11 @@ pub(crate) fn ids(options: &WorkloadOptions) -> Workload {
     let generator =
         from_fn(options.seed.fork(IDS), move |rng| generate().on_key(Value::Int(rng.random_range(0..count))));
     let used = Arc::new(AtomicI64::new(count));
-    let last = at_the_end(used, move |_| generate());
+    let last = final_phase(used, move |_| generate());
     Workload { generator: options.paced(generator), final_generator: Some(last) }
 }
 
-/// A workload in which `share` of three operations are `read`. `addition` makes the n-th addition to a key.
+/// Builds a workload in which `share` out of three operations are `read`. `addition` returns the n-th addition to a key.
 fn build(
     name: &str,
     (share, read): (u32, Op),
@@ -95,5 +94,5 @@ fn build(
         let additions = from_iter((1..).map(addition)).boxed();
         mix_weighted(seed, vec![(share, repeat(read.clone()).boxed()), (3 - share, additions)]).boxed()
     };
-    options.key_by_key(name, operations, move |_| last.clone())
+    options.per_key_workload(name, operations, move |_| last.clone())
 }

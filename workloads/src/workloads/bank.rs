@@ -1,16 +1,14 @@
-//! The `bank` workload: transfers between accounts, and reads of all balances, whose sum never changes.
+//! The `bank` workload: transfers between accounts, and reads of all balances, whose sum must never change.
 //!
-//! Groups of threads, each with the accounts of a key of its own. Half of the operations reads all balances. At the beginning all accounts have the
-//! same balance, and more than all transfers together could take from it: so no transfer has to be refused.
-//!
-//! Functions and values in the history:
+//! Each group of threads works on the accounts of its own key. Half of the operations are reads. All accounts start with the same
+//! balance, which is large enough that no transfer can overdraw it.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
 //! | `transfer` | `{"from" account "to" account "amount" number}` | the same |
-//! | `read` | the balances at the beginning: `{account number …}` | the balances of all accounts at one moment |
+//! | `read` | the initial balances: `{account number …}` | the balances of all accounts at one moment |
 //!
-//! What is checked is the specification `bank`. Snapshot isolation is enough for it.
+//! Checked by the `bank` checker. Snapshot isolation is sufficient to pass.
 
 use labrys_history::Value;
 use labrys_seed::{Rng, Seed};
@@ -23,21 +21,20 @@ use crate::generator::{GeneratorExt, from_fn, mix_weighted, repeat};
 pub(crate) const NAME: &str = "bank";
 
 const ACCOUNTS: [&str; 5] = ["a", "b", "c", "d", "e"];
-/// The most that a transfer takes.
-const LARGEST_AMOUNT: i64 = 5;
+const MAX_AMOUNT: i64 = 5;
 
 /// An operation on accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the table above has them")]
+#[allow(missing_docs, reason = "see the table in the module documentation")]
 pub enum BankOp {
-    /// One account shall have less, and the other one more.
+    /// Moves `amount` from one account to another.
     Transfer { from: Value, to: Value, amount: i64 },
-    /// How much has each account? These are the balances at the beginning.
+    /// Reads all balances. Carries the initial balances.
     Read(Vec<(Value, Value)>),
 }
 
 impl BankOp {
-    /// What `op` asks for; `None` if it is not an operation on accounts.
+    /// Parses `op`, or returns `None` if it is not a bank operation.
     pub fn parse(op: &Op) -> Option<BankOp> {
         match (&*op.f, &op.value) {
             ("read", Value::Map(balances)) => Some(BankOp::Read(balances.to_vec())),
@@ -51,32 +48,32 @@ impl BankOp {
     }
 }
 
-/// What a read is `ok` with, if these are the balances at the beginning, and how much more each account has now.
-pub fn balances(beginning: Vec<(Value, Value)>, more: Vec<Value>) -> Value {
+/// Returns the result of a read, given the initial balances and each account's net change.
+pub fn balances(initial: Vec<(Value, Value)>, deltas: Vec<Value>) -> Value {
     let number = |value: &Value| value.as_int().unwrap_or(0);
-    let accounts = beginning.into_iter().zip(more);
-    let now = accounts.map(|((account, balance), more)| {
-        (account, Value::Int(number(&balance).saturating_add(number(&more))))
+    let accounts = initial.into_iter().zip(deltas);
+    let now = accounts.map(|((account, balance), delta)| {
+        (account, Value::Int(number(&balance).saturating_add(number(&delta))))
     });
     Value::map(now.collect::<Vec<(Value, Value)>>())
 }
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
-    let balance = i64::try_from(options.ops_per_key).unwrap_or(i64::MAX).saturating_mul(LARGEST_AMOUNT);
-    let beginning = ACCOUNTS.map(|account| (Value::from(account), Value::Int(balance)));
-    let read = Op::new("read", Value::map(beginning.to_vec()));
+    let balance = i64::try_from(options.ops_per_key).unwrap_or(i64::MAX).saturating_mul(MAX_AMOUNT);
+    let initial = ACCOUNTS.map(|account| (Value::from(account), Value::Int(balance)));
+    let read = Op::new("read", Value::map(initial.to_vec()));
     let last = read.clone();
     let operations = move |_: &Value, seed: Seed| {
         let transfers = from_fn(seed.fork("transfers"), transfer).boxed();
         mix_weighted(seed.fork("mix"), vec![(1, repeat(read.clone()).boxed()), (1, transfers)]).boxed()
     };
-    options.key_by_key(NAME, operations, move |_| last.clone())
+    options.per_key_workload(NAME, operations, move |_| last.clone())
 }
 
 fn transfer(rng: &mut Rng) -> Op {
     let from = rng.random_range(0..ACCOUNTS.len());
     let to = (from + rng.random_range(1..ACCOUNTS.len())) % ACCOUNTS.len();
-    let amount = rng.random_range(1..=LARGEST_AMOUNT);
+    let amount = rng.random_range(1..=MAX_AMOUNT);
     let accounts = [("from", Value::from(ACCOUNTS[from])), ("to", Value::from(ACCOUNTS[to]))];
     Op::new("transfer", Value::fields(accounts.into_iter().chain([("amount", Value::Int(amount))])))
 }

@@ -1,27 +1,27 @@
-//! The `lease` workload: keys that last as long as the lease that they were put with.
+//! The `lease` workload: keys that live as long as the lease that they are attached to.
 //!
-//! Groups of threads, each on a key of its own. A key has one life: a lease is granted, with a time to live of one to three seconds at most; the key is
-//! put with it; the lease is kept alive for a while, three times in its time to live; then it is revoked (one in four) or left
-//! alone. All the while the key is read, some twenty times a second, and a few times more when it is gone. Then the group goes on to
-//! the next key. How long a lease is kept alive is drawn per key: not at all (one in four), or for up to twenty seconds, so that
-//! some outlive faults and leaders.
+//! Each group of threads works on its own key, which goes through one lifecycle:
 //!
-//! Functions and values in the history:
+//! 1. A lease is granted, with a TTL of at most three seconds, and the key is put with it.
+//! 2. The lease is renewed three times per TTL, for up to 20 seconds, so that some leases outlive faults and leaders. One in four
+//!    is never renewed.
+//! 3. The lease is revoked (one in four) or left to expire.
+//!
+//! Meanwhile the key is read about 20 times per second, and a few more times after it disappears.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
-//! | `grant` | the time to live in milliseconds | `[lease ttl]`: the lease's number, and the time again |
+//! | `grant` | the TTL in milliseconds | `[lease ttl]`: the lease ID and the TTL |
 //! | `put` | `[lease value]` | the same |
 //! | `keep-alive` | the lease | the same |
 //! | `revoke` | the lease | the same |
-//! | `read` | nil | what the key holds; nil if it does not exist |
+//! | `read` | nil | the value; nil if the key does not exist |
 //!
-//! An operation with a lease that has ended is `fail` with the error `:lease-unknown`; that is an observation, and the checkers use it.
-//! Any other `fail` means only that nothing happened.
+//! An operation on an expired or revoked lease is `fail` with the error `:lease-unknown`, which the checkers treat as an
+//! observation. Any other `fail` means only that the operation had no effect.
 //!
-//! What is checked: by the model `lease`, that what is gone stays gone and is not kept alive; by the checker `leases-last`, that
-//! nothing is gone before its time. The load is what the lives make it, whatever the rate allows: some 25 operations per second
-//! and key.
+//! The `lease` model checks that an ended lease stays ended; the `leases-last` checker, that no lease expires early. The
+//! lifecycle limits the load to about 25 operations per second per key, even if the rate allows more.
 
 use labrys_history::{Event, EventKind, Process, Value};
 use labrys_seed::{Rng, Seed};
@@ -34,44 +34,44 @@ use crate::register::read;
 
 /// The name of the workload.
 pub const NAME: &str = "lease";
-/// The error of an operation with a lease that has ended, or never was.
+/// Error for an operation on a lease that has ended or never existed.
 pub const LEASE_UNKNOWN: &str = "lease-unknown";
 
 const MILLISECOND_NS: u64 = 1_000_000;
-/// Times to live are between one and three times this, in times that the system needs to choose a new leader. So the next leader can renew a
-/// lease in time, and a fault of the old one can still outlast it.
-const SHORTEST_TTL_FAILOVERS: u64 = 3;
-/// Bounds for the shortest time to live, in milliseconds. With longer ones, a run would see few leases end.
-const SHORTEST_TTL_MS: (u64, u64) = (100, 1_000);
-/// The longest time for which a lease is kept alive.
-const LONGEST_KEPT_MS: u64 = 20_000;
-/// Between two reads of a key.
-const READ_AFTER_MS: (u64, u64) = (20, 80);
-/// Before what failed is tried again.
-const RETRY_AFTER_MS: u64 = 20;
-/// A key whose lease does not end is left alone so long after the lease's time to live: long enough for the checker to be sure.
+/// Minimum TTL, in failover times. TTLs range from one to three times the minimum: long enough for a new leader to renew a lease,
+/// and short enough for a fault on the old leader to outlast it.
+const MIN_TTL_FAILOVERS: u64 = 3;
+/// Bounds on the minimum TTL. With longer TTLs, few leases would expire during a run.
+const MIN_TTL_MS: (u64, u64) = (100, 1_000);
+/// Maximum time for which a lease is renewed.
+const MAX_KEPT_MS: u64 = 20_000;
+/// Range of the gap between two reads of a key.
+const READ_GAP_MS: (u64, u64) = (20, 80);
+/// Delay before a failed operation is retried.
+const RETRY_DELAY_MS: u64 = 20;
+/// How long after its TTL a key that does not expire is still read: long enough for the checker to be sure.
 const WATCHED_MS: u64 = 15_000;
-/// So many reads find nothing before a key is left alone.
-const READS_OF_NOTHING: u32 = 4;
-/// So often a revocation is tried.
-const REVOCATIONS: u32 = 5;
+/// Number of nil reads after which a key is abandoned.
+const FINAL_NIL_READS: u32 = 4;
+/// Maximum number of attempts to revoke a lease.
+const MAX_REVOKE_ATTEMPTS: u32 = 5;
 
-/// An operation on leases and the keys under them; reads are those of the register.
+/// An operation on a lease. Reads are register reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the table above has them")]
+#[allow(missing_docs, reason = "see the table in the module documentation")]
 pub enum LeaseOp {
-    /// A new lease.
+    /// Creates a lease.
     Grant { ttl_ms: u64 },
-    /// The key shall hold this until the lease ends.
+    /// Writes the key and attaches it to the lease.
     Put { lease: u64, value: Value },
-    /// The lease shall last its whole time again.
+    /// Resets the lease's TTL.
     KeepAlive { lease: u64 },
-    /// The lease shall end.
+    /// Ends the lease.
     Revoke { lease: u64 },
 }
 
 impl LeaseOp {
-    /// What `op` asks for; `None` if it is not an operation on a lease.
+    /// Parses `op`, or returns `None` if it is not a lease operation.
     pub fn parse(op: &Op) -> Option<LeaseOp> {
         let number = |value: &Value| u64::try_from(value.as_int()?).ok();
         match &*op.f {
@@ -87,60 +87,60 @@ impl LeaseOp {
     }
 }
 
-/// What a `grant` is `ok` with.
+/// Returns the result of a successful `grant`.
 pub fn granted(lease: u64, ttl_ms: u64) -> Value {
     let number = |number: u64| Value::Int(i64::try_from(number).unwrap_or(i64::MAX));
     Value::vector(vec![number(lease), number(ttl_ms)])
 }
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
-    let shortest_ttl_ms = options.failover_ms.saturating_mul(SHORTEST_TTL_FAILOVERS);
-    let shortest_ttl_ms = shortest_ttl_ms.clamp(SHORTEST_TTL_MS.0, SHORTEST_TTL_MS.1);
-    options.key_by_key(NAME, move |_, seed| Life::new(seed, shortest_ttl_ms).boxed(), |_| read())
+    let min_ttl_ms = options.failover_ms.saturating_mul(MIN_TTL_FAILOVERS);
+    let min_ttl_ms = min_ttl_ms.clamp(MIN_TTL_MS.0, MIN_TTL_MS.1);
+    options.per_key_workload(NAME, move |_, seed| Lifecycle::new(seed, min_ttl_ms).boxed(), |_| read())
 }
 
-/// What the keeper of a lease does next.
+/// The lease holder's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Grant,
     Put,
     KeepAlive,
     Revoke,
-    /// Nothing: it has ended, or it shall.
+    /// No further action: the lease has ended or is left to expire.
     Watch,
 }
 
-/// The life of one key. One thread at a time is the keeper's, which grants, puts, keeps alive and revokes; the others read.
-struct Life {
+/// The lifecycle of one key. One thread at a time acts as the holder, which grants, puts, renews and revokes. The others read.
+struct Lifecycle {
     rng: Rng,
     ttl_ms: u64,
     kept_ms: u64,
     is_revoked: bool,
     step: Step,
-    /// The keeper's operation in flight, and when it was invoked.
+    /// The holder's in-flight operation: its process and invocation time.
     in_flight: Option<(Process, u64)>,
-    /// When the keeper's next one is due.
+    /// When the holder's next operation is due.
     due_ns: u64,
     lease: Value,
-    /// What is put next: no value twice.
+    /// The last value put. Values are unique.
     value: i64,
-    /// When the lease is not kept alive any longer; from the put on.
+    /// When renewals stop. Set by a successful put.
     kept_until_ns: u64,
     revocations: u32,
     read_ns: u64,
-    /// Reads that found nothing, in the end.
-    nothing: u32,
-    /// When it is left alone, in the end.
+    /// Number of nil reads during [`Step::Watch`].
+    nil_reads: u32,
+    /// When [`Step::Watch`] gives up on the key.
     watched_until_ns: u64,
 }
 
-impl Life {
-    fn new(seed: Seed, shortest_ttl_ms: u64) -> Life {
+impl Lifecycle {
+    fn new(seed: Seed, min_ttl_ms: u64) -> Lifecycle {
         let mut rng = seed.rng();
-        let ttl_ms = rng.random_range(shortest_ttl_ms..=3 * shortest_ttl_ms);
-        let kept_ms = if rng.random_range(0..4) == 0 { 0 } else { rng.random_range(1..=LONGEST_KEPT_MS) };
+        let ttl_ms = rng.random_range(min_ttl_ms..=3 * min_ttl_ms);
+        let kept_ms = if rng.random_range(0..4) == 0 { 0 } else { rng.random_range(1..=MAX_KEPT_MS) };
         let is_revoked = rng.random_range(0..4) == 0;
-        Life {
+        Lifecycle {
             rng,
             ttl_ms,
             kept_ms,
@@ -153,22 +153,22 @@ impl Life {
             kept_until_ns: 0,
             revocations: 0,
             read_ns: 0,
-            nothing: 0,
+            nil_reads: 0,
             watched_until_ns: u64::MAX,
         }
     }
 
     fn is_over(&self, time_ns: u64) -> bool {
-        self.step == Step::Watch && (self.nothing >= READS_OF_NOTHING || time_ns >= self.watched_until_ns)
+        self.step == Step::Watch && (self.nil_reads >= FINAL_NIL_READS || time_ns >= self.watched_until_ns)
     }
 
-    /// When the keeper's next operation can be invoked.
-    fn keeper_ns(&self) -> Option<u64> {
+    /// Returns when the holder's next operation is due.
+    fn holder_due_ns(&self) -> Option<u64> {
         (self.step != Step::Watch && self.in_flight.is_none()).then_some(self.due_ns)
     }
 
-    /// When the next read can be. One thread is left to the keeper, if there are two.
-    fn reader_ns(&self, context: &Context<'_>) -> Option<u64> {
+    /// Returns when the next read is due. With two or more threads, one is kept free for the holder.
+    fn read_due_ns(&self, context: &Context<'_>) -> Option<u64> {
         let has_room = match self.step {
             Step::Grant | Step::Put => false,
             Step::Watch => true,
@@ -179,7 +179,7 @@ impl Life {
         has_room.then_some(self.read_ns)
     }
 
-    fn keeper_s_op(&mut self) -> Op {
+    fn holder_op(&mut self) -> Op {
         match self.step {
             Step::Grant => Op::new("grant", Value::Int(self.ttl_ms.cast_signed())),
             Step::Put => {
@@ -188,12 +188,12 @@ impl Life {
             }
             Step::KeepAlive => Op::new("keep-alive", self.lease.clone()),
             Step::Revoke => Op::new("revoke", self.lease.clone()),
-            Step::Watch => unreachable!("a keeper that only watches has no operation"),
+            Step::Watch => unreachable!("the holder has no operation while it watches"),
         }
     }
 
-    /// The keeper's operation, invoked at `invoked_ns`, has ended.
-    fn go_on(&mut self, time_ns: u64, invoked_ns: u64, event: &Event) {
+    /// Advances the lifecycle after the holder's operation, invoked at `invoked_ns`, has completed.
+    fn advance(&mut self, time_ns: u64, invoked_ns: u64, event: &Event) {
         let after = |ms: u64| time_ns.saturating_add(ms * MILLISECOND_NS);
         let is_ok = event.kind == EventKind::Ok;
         let has_ended = event.error().and_then(Value::as_text) == Some(LEASE_UNKNOWN);
@@ -204,19 +204,19 @@ impl Life {
                     self.lease = lease.clone();
                     (Step::Put, time_ns)
                 }
-                _ => (Step::Grant, after(RETRY_AFTER_MS)),
+                _ => (Step::Grant, after(RETRY_DELAY_MS)),
             },
             Step::Put if is_ok => {
                 self.kept_until_ns = after(self.kept_ms);
-                self.keep_on(time_ns, invoked_ns)
+                self.after_renewal(time_ns, invoked_ns)
             }
-            Step::KeepAlive if is_ok => self.keep_on(time_ns, invoked_ns),
+            Step::KeepAlive if is_ok => self.after_renewal(time_ns, invoked_ns),
             Step::Revoke => {
                 self.revocations += 1;
-                let is_done = is_ok || self.revocations >= REVOCATIONS;
-                (if is_done { Step::Watch } else { Step::Revoke }, after(RETRY_AFTER_MS))
+                let is_done = is_ok || self.revocations >= MAX_REVOKE_ATTEMPTS;
+                (if is_done { Step::Watch } else { Step::Revoke }, after(RETRY_DELAY_MS))
             }
-            step => (step, after(RETRY_AFTER_MS)),
+            step => (step, after(RETRY_DELAY_MS)),
         };
         if step == Step::Watch {
             self.watched_until_ns = after(self.ttl_ms + WATCHED_MS);
@@ -224,8 +224,8 @@ impl Life {
         (self.step, self.due_ns) = (step, due_ns);
     }
 
-    /// What comes after the lease was there for sure.
-    fn keep_on(&self, time_ns: u64, invoked_ns: u64) -> (Step, u64) {
+    /// Returns the next step and its due time after a successful put or renewal.
+    fn after_renewal(&self, time_ns: u64, invoked_ns: u64) -> (Step, u64) {
         let next_ns = invoked_ns.saturating_add(self.ttl_ms * MILLISECOND_NS / 3).max(time_ns);
         match self.is_revoked {
             _ if next_ns < self.kept_until_ns => (Step::KeepAlive, next_ns),
@@ -235,7 +235,7 @@ impl Life {
     }
 }
 
-impl Generator for Life {
+impl Generator for Lifecycle {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         if self.is_over(context.time_ns) {
             return Peek::Exhausted;
@@ -243,18 +243,18 @@ impl Generator for Life {
         if !context.any_free() {
             return Peek::Pending;
         }
-        let soonest = self.keeper_ns().into_iter().chain(self.reader_ns(context)).min();
-        soonest.map_or(Peek::Pending, |at_ns| Peek::At(at_ns.max(context.time_ns)))
+        let earliest = self.holder_due_ns().into_iter().chain(self.read_due_ns(context)).min();
+        earliest.map_or(Peek::Pending, |at_ns| Peek::At(at_ns.max(context.time_ns)))
     }
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let thread = context.choose_free().expect("an operation is only taken while a thread is free");
         let process = context.process(thread);
-        let op = if self.keeper_ns().is_some_and(|due_ns| due_ns <= context.time_ns) {
+        let op = if self.holder_due_ns().is_some_and(|due_ns| due_ns <= context.time_ns) {
             self.in_flight = Some((process.clone(), context.time_ns));
-            self.keeper_s_op()
+            self.holder_op()
         } else {
-            let gap_ms = self.rng.random_range(READ_AFTER_MS.0..=READ_AFTER_MS.1);
+            let gap_ms = self.rng.random_range(READ_GAP_MS.0..=READ_GAP_MS.1);
             self.read_ns = context.time_ns.saturating_add(gap_ms * MILLISECOND_NS);
             read()
         };
@@ -266,11 +266,11 @@ impl Generator for Life {
             Some((process, invoked_ns)) if *process == event.process => {
                 let invoked_ns = *invoked_ns;
                 self.in_flight = None;
-                self.go_on(context.time_ns, invoked_ns, event);
+                self.advance(context.time_ns, invoked_ns, event);
             }
             _ => {
                 let found_nothing = event.kind == EventKind::Ok && event.value.is_nil();
-                self.nothing += u32::from(self.step == Step::Watch && found_nothing);
+                self.nil_reads += u32::from(self.step == Step::Watch && found_nothing);
             }
         }
     }

@@ -1,20 +1,17 @@
-//! The `lock` workload: keys that only the holder of a lock may write, and clients that go on writing when they have lost it.
+//! The `lock` workload: keys that only the lock holder may write, and clients that keep writing after they have lost the lock.
 //!
-//! Groups of threads, each on a key of its own. The lock of a key is acquired for half a second to two seconds. It is seldom released, so mostly it
-//! ends by itself. Three in four writes are made with the newest token, the others with one of the two before it: as by a holder that was
-//! paused, and does not know that it has lost the lock.
-//!
-//! Functions and values in the history:
+//! Each group of threads works on its own key. Locks are acquired for 0.5 to 2 seconds and rarely released, so most expire. Three
+//! in four writes use the newest fencing token. The rest use any of the last three, like a holder that was paused and does not
+//! know that its lock has expired.
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
-//! | `acquire` | how long the lock lasts at most, in milliseconds | the acquisition's token |
+//! | `acquire` | the TTL in milliseconds | the fencing token |
 //! | `write-if-held` | `[token value]` | the same |
 //! | `release` | the token | the same |
-//! | `read` | nil | what the key holds; nil if it does not exist |
+//! | `read` | nil | the value; nil if the key does not exist |
 //!
-//! The model is `fenced-register`: each acquisition has a greater token than all before, and no write succeeds with a token that is not the
-//! greatest.
+//! The model is `fenced-register`: tokens increase with every acquisition, and only a write with the latest token may succeed.
 
 use labrys_history::{Event, EventKind, Value};
 use labrys_seed::{Rng, Seed};
@@ -27,30 +24,30 @@ use crate::register::read;
 
 /// The name of the workload.
 pub const NAME: &str = "lock";
-/// The error of an `acquire` while another client holds the lock.
+/// Error for an `acquire` while another client holds the lock.
 pub const HELD: &str = "held";
-/// The error of an operation with a token that does not hold the lock (any more).
+/// Error for an operation whose token does not hold the lock.
 pub const NOT_HOLDER: &str = "not-holder";
 
-/// How long an acquisition lasts, in milliseconds.
+/// Range of a lock's TTL.
 const TTL_MS: (i64, i64) = (500, 2_000);
-/// So many of the latest tokens are used.
-const TOKENS: usize = 3;
+/// Number of recent tokens that writes choose from.
+const RECENT_TOKENS: usize = 3;
 
-/// An operation on a lock and the key behind it; reads are those of the register.
+/// An operation on a lock or on the key that it guards. Reads are register reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the table above has them")]
+#[allow(missing_docs, reason = "see the table in the module documentation")]
 pub enum LockOp {
-    /// The lock shall be the client's.
+    /// Acquires the lock.
     Acquire { ttl_ms: u64 },
-    /// The key shall hold this, if the lock is held with this token.
+    /// Writes the key if `token` holds the lock.
     Write { token: u64, value: Value },
-    /// The lock shall be free.
+    /// Releases the lock.
     Release { token: u64 },
 }
 
 impl LockOp {
-    /// What `op` asks for; `None` if it is not an operation on a lock.
+    /// Parses `op`, or returns `None` if it is not a lock operation.
     pub fn parse(op: &Op) -> Option<LockOp> {
         let number = |value: &Value| u64::try_from(value.as_int()?).ok();
         match &*op.f {
@@ -66,15 +63,15 @@ impl LockOp {
 }
 
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
-    options.key_by_key(NAME, |_, seed| Holders::new(seed).boxed(), |_| read())
+    options.per_key_workload(NAME, |_, seed| Holders::new(seed).boxed(), |_| read())
 }
 
-/// Those who hold the lock of a key, or held it.
+/// Generator for the current and former holders of one lock.
 struct Holders {
     rng: Rng,
-    /// The latest tokens, the newest one last.
+    /// Recent tokens, newest last.
     tokens: Vec<Value>,
-    /// What was written last: no value twice.
+    /// The last value written. Values are unique.
     written: i64,
 }
 
@@ -84,11 +81,11 @@ impl Holders {
     }
 
     fn next_op(&mut self) -> Op {
-        let lot = self.rng.random_range(0..50);
+        let roll = self.rng.random_range(0..50);
         match self.tokens.last() {
-            _ if lot < 12 => read(),
-            Some(newest) if lot == 12 => Op::new("release", newest.clone()),
-            Some(newest) if lot < 40 => {
+            _ if roll < 12 => read(),
+            Some(newest) if roll == 12 => Op::new("release", newest.clone()),
+            Some(newest) if roll < 40 => {
                 let is_late = self.rng.random_range(0..4) == 0;
                 let position = self.rng.random_range(0..self.tokens.len());
                 let token = if is_late { self.tokens[position].clone() } else { newest.clone() };
@@ -112,7 +109,7 @@ impl Generator for Holders {
     fn update(&mut self, _: &Context<'_>, event: &Event) {
         if &*event.f == "acquire" && event.kind == EventKind::Ok {
             self.tokens.push(event.value.clone());
-            if self.tokens.len() > TOKENS {
+            if self.tokens.len() > RECENT_TOKENS {
                 self.tokens.remove(0);
             }
         }

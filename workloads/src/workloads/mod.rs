@@ -1,5 +1,5 @@
-//! The table of workloads, and what they have in common: a [`Workload`] is built from [`WorkloadOptions`], which is what a command line or a
-//! campaign file says.
+//! The table of workloads and their shared code. A [`Workload`] is built from [`WorkloadOptions`], which come from the command
+//! line or a campaign file.
 
 pub mod additions;
 pub mod bank;
@@ -24,7 +24,7 @@ use thiserror::Error;
 use crate::generator::{BoxGenerator, GeneratorExt, clients as on_clients, concurrent_keys, repeat};
 use crate::{Generator, Op};
 
-/// The workloads.
+/// All workloads.
 pub const WORKLOADS: &[WorkloadEntry] = &[
     WorkloadEntry {
         name: register::NAME,
@@ -36,7 +36,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: lease::NAME,
-        summary: "keys under leases, kept alive for a while; none may be gone before its time, or come back",
+        summary: "keys attached to leases; none may expire early or reappear",
         model: "lease",
         clients: lease::NAME,
         weight: 2,
@@ -44,16 +44,16 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: transactions::LIST_APPEND,
-        summary: "transactions that append to lists and read them; must be isolated from each other",
+        summary: "transactions that append to lists and read them; must satisfy the isolation level",
         model: "list-append",
         clients: transactions::LIST_APPEND,
-        // A list shows a lost or repeated write for ever; in a register, the next write hides it.
+        // A list preserves a lost or duplicated write forever; in a register, the next write hides it.
         weight: 6,
         build: transactions::list_append,
     },
     WorkloadEntry {
         name: transactions::RW_REGISTER,
-        summary: "transactions that write to registers and read them; must be isolated from each other",
+        summary: "transactions that read and write registers; must satisfy the isolation level",
         model: "rw-register",
         clients: transactions::RW_REGISTER,
         weight: 1,
@@ -61,7 +61,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: lock::NAME,
-        summary: "keys that only the holder of a lock may write; no write with an old token may succeed",
+        summary: "writes guarded by a lock; a stale fencing token must be rejected",
         model: "fenced-register",
         clients: lock::NAME,
         weight: 2,
@@ -69,7 +69,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: watch::NAME,
-        summary: "writes and watches that are resumed; every change must come once, in order, and none may be missing",
+        summary: "writes and resumed watches; every change must be delivered exactly once, in order",
         model: "log",
         clients: watch::NAME,
         weight: 2,
@@ -77,7 +77,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: additions::SET,
-        summary: "elements that are added to sets; none may be missing, or there twice",
+        summary: "additions to sets; no element may be lost or duplicated",
         model: "set",
         clients: additions::SET,
         weight: 1,
@@ -85,7 +85,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: additions::COUNTER,
-        summary: "counters that are incremented; every increment must count once",
+        summary: "counter increments; each must count exactly once",
         model: "counter",
         clients: additions::COUNTER,
         weight: 1,
@@ -101,16 +101,16 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: additions::QUEUE,
-        summary: "queues; every element must come out once, in the order in which they were put in",
+        summary: "enqueues and dequeues; no element may be dequeued twice or out of order",
         model: "queue",
         clients: additions::QUEUE,
-        // With more workloads, ten runs would no longer have each of those above whose weight is 2 or more.
+        // With more weighted workloads, ten runs would no longer cover every workload of weight 2 or more.
         weight: 0,
         build: additions::queue,
     },
     WorkloadEntry {
         name: sessions::NAME,
-        summary: "reads that may be stale, and writes; each client must see at least what it has seen or written before",
+        summary: "writes and possibly stale reads; must satisfy the session guarantees",
         model: "session-guarantees",
         clients: register::NAME,
         weight: 0,
@@ -118,7 +118,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: additions::IDS,
-        summary: "generators of identifiers; none may come twice",
+        summary: "ID generation; every ID must be unique",
         model: "unique-ids",
         clients: additions::IDS,
         weight: 0,
@@ -126,7 +126,7 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
     WorkloadEntry {
         name: write_skew::NAME,
-        summary: "clients that insert a row if there is none; only one of them may succeed",
+        summary: "concurrent inserts into an empty range; at most one may succeed",
         model: "write-skew",
         clients: write_skew::NAME,
         weight: 0,
@@ -134,53 +134,51 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
     },
 ];
 
-/// How often the last operation on a key is tried until it is `ok`.
-pub(crate) const LAST_ATTEMPTS: u64 = 5;
+/// Maximum number of attempts of the final operation on a key.
+pub(crate) const MAX_FINAL_ATTEMPTS: u64 = 5;
 
-/// What the clients of a run do.
+/// The generators that drive the clients of a run.
 pub struct Workload {
-    /// What the client threads do, with rate and time limit. Runs on client threads only: join the nemesis's operations to
-    /// it with [`any`](crate::generator::any).
+    /// The main phase, including rate and time limit. Uses only client threads; add nemesis operations with
+    /// [`any`](crate::generator::any).
     pub generator: BoxGenerator,
-    /// What the client threads do at the end, when everything has been healed. It knows what `generator` did, so it must not be
-    /// asked before that one is done.
+    /// The final phase, run after all faults are healed. Shares state with `generator`, so it must not be peeked before that is
+    /// exhausted.
     pub final_generator: Option<BoxGenerator>,
 }
 
-/// Which values are written.
+/// How written values are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WrittenValues {
-    /// Random integers from 0 below this bound: compare-and-set succeeds often enough to matter.
+    /// Random integers in `0..bound`. A small range lets compare-and-set succeed often.
     Below(u32),
-    /// Never the same twice on a key: every read tells exactly which write it saw.
+    /// Unique per key, so that every read identifies the write that it saw.
     Unique,
 }
 
-/// What a user can choose about a workload.
+/// User-configurable options of a workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct WorkloadOptions {
     /// Number of client threads.
     pub concurrency: usize,
-    /// Operations per second of all threads together, at the times of a Poisson process; as many as the system can take if
-    /// absent.
+    /// Mean operations per second across all threads, as a Poisson process. `None` means unlimited.
     pub rate_per_second: Option<f64>,
-    /// How many keys are worked on at a time, by as many groups of threads.
+    /// Number of keys in use at a time, each by its own group of threads.
     pub key_count: usize,
-    /// After so many operations a key is done, and its group goes on to a new one.
+    /// Number of operations after which a group moves to a new key.
     pub ops_per_key: u64,
-    /// A key is done, too, when so many processes may have worked on it: every operation that ended `info` makes a new
-    /// process, and all of them stay concurrent with the rest of the key's history. If absent, twice as many as there are
-    /// threads that work on it, and at least 20.
+    /// Maximum number of processes per key. Every `info` outcome starts a new process, and the old one stays concurrent with the
+    /// rest of the key's history. Defaults to twice the threads per key, and at least 20.
     pub processes_per_key: Option<usize>,
-    /// Which values are written.
+    /// How written values are chosen.
     pub values: WrittenValues,
-    /// Whether registers are compared-and-set, besides reads and writes.
+    /// Whether register workloads include compare-and-set.
     pub compare_and_set: bool,
-    /// No operation is invoked later than so long after the first.
+    /// Duration of the main phase. No operation is invoked after it.
     pub time_limit_ms: u64,
-    /// About how long the system needs to choose a new leader.
+    /// Approximate time that the system needs to elect a new leader.
     pub failover_ms: u64,
     /// The seed of the run.
     pub seed: Seed,
@@ -204,12 +202,12 @@ impl Default for WorkloadOptions {
 }
 
 impl WorkloadOptions {
-    /// How many threads work on a key; the last key gets what remains of the division as well.
+    /// Returns the number of threads per key. The last group also gets the remainder.
     pub fn threads_per_key(&self) -> usize {
         (self.concurrency / self.key_count.max(1)).max(1)
     }
 
-    /// `generator` on the client threads, with the rate and the time limit.
+    /// Restricts `generator` to the client threads, and applies the rate and the time limit.
     pub(crate) fn paced(&self, generator: impl Generator + 'static) -> BoxGenerator {
         let time_limit = Duration::from_millis(self.time_limit_ms);
         match self.rate_per_second {
@@ -221,9 +219,9 @@ impl WorkloadOptions {
         }
     }
 
-    /// The workload `name` on the keys 0, 1, 2, …, each for one group of threads. `operations` are those on a key, which gets a seed of
-    /// its own, until one of the limits of a key is reached. At the end, `last` is tried on every key that was used until it is `ok`.
-    pub(crate) fn key_by_key(
+    /// Builds a workload over the independent keys 0, 1, 2, … Each key runs `operations` with its own seed, up to the per-key
+    /// limits. The final phase retries `last` on every used key until it is `ok`.
+    pub(crate) fn per_key_workload(
         &self,
         name: &str,
         operations: impl Fn(&Value, Seed) -> BoxGenerator + Send + 'static,
@@ -239,7 +237,7 @@ impl WorkloadOptions {
             operations(key, seed).limit(ops_per_key).process_limit(processes_per_key).boxed()
         };
         let generator = self.paced(concurrent_keys(self.threads_per_key(), keys, on_key));
-        Workload { generator, final_generator: Some(at_the_end(used, last)) }
+        Workload { generator, final_generator: Some(final_phase(used, last)) }
     }
 
     fn validate(&self) -> Result<(), WorkloadError> {
@@ -253,23 +251,23 @@ impl WorkloadOptions {
                 return Err(WorkloadError::option(option, "0", "must be at least 1"));
             }
         }
-        if self.concurrency > MAXIMUM_CONCURRENCY {
-            let reason = format!("must be at most {MAXIMUM_CONCURRENCY}");
+        if self.concurrency > MAX_CONCURRENCY {
+            let reason = format!("must be at most {MAX_CONCURRENCY}");
             return Err(WorkloadError::option("concurrency", self.concurrency, reason));
         }
         if self.key_count > self.concurrency {
-            let reason = format!("more keys at a time than there are threads ({})", self.concurrency);
+            let reason = format!("must not exceed the number of threads ({})", self.concurrency);
             return Err(WorkloadError::option("key-count", self.key_count, reason));
         }
         if self.process_limit() < self.largest_group() {
-            let reason = format!("{} threads work on a key", self.largest_group());
+            let reason = format!("must be at least the number of threads per key ({})", self.largest_group());
             return Err(WorkloadError::option("processes-per-key", self.process_limit(), reason));
         }
         if self.values == WrittenValues::Below(0) {
-            return Err(WorkloadError::option("values", "below 0", "no integer from 0 is below 0"));
+            return Err(WorkloadError::option("values", "below 0", "the bound must be at least 1"));
         }
         match self.rate_per_second {
-            // The lower bound keeps 1/rate within what a Duration can say.
+            // The lower bound keeps 1/rate within the range of `Duration`.
             Some(rate) if !(rate.is_finite() && rate >= 1e-6) => {
                 Err(WorkloadError::option("rate", rate, "must be a number of at least 0.000001"))
             }
@@ -277,7 +275,7 @@ impl WorkloadOptions {
         }
     }
 
-    /// How many processes may work on a key.
+    /// Returns the maximum number of processes per key.
     pub fn process_limit(&self) -> usize {
         self.processes_per_key.unwrap_or_else(|| (2 * self.largest_group()).max(20))
     }
@@ -288,8 +286,8 @@ impl WorkloadOptions {
     }
 }
 
-/// `last` on each of the keys 0, 1, 2, …, of which `used` is the number by then, until it is `ok`.
-pub(crate) fn at_the_end(used: Arc<AtomicI64>, last: impl Fn(&Value) -> Op + Send + 'static) -> BoxGenerator {
+/// Returns a generator that retries `last` on each key in `0..used` until it is `ok`. `used` is read lazily.
+pub(crate) fn final_phase(used: Arc<AtomicI64>, last: impl Fn(&Value) -> Op + Send + 'static) -> BoxGenerator {
     let mut next = 0;
     let used_keys = std::iter::from_fn(move || {
         (next < used.load(Ordering::SeqCst)).then(|| {
@@ -297,16 +295,16 @@ pub(crate) fn at_the_end(used: Arc<AtomicI64>, last: impl Fn(&Value) -> Op + Sen
             Value::Int(next - 1)
         })
     });
-    let until_ok = move |key: &Value| repeat(last(key)).until_ok().limit(LAST_ATTEMPTS).boxed();
+    let until_ok = move |key: &Value| repeat(last(key)).until_ok().limit(MAX_FINAL_ATTEMPTS).boxed();
     on_clients(concurrent_keys(1, used_keys, until_ok)).boxed()
 }
 
-/// More threads than any machine of ours serves: a limit on everything.
-const MAXIMUM_CONCURRENCY: usize = 100_000;
+/// Sanity limit, beyond what one machine can drive.
+const MAX_CONCURRENCY: usize = 100_000;
 
-/// A workload cannot be built as asked.
+/// An error in building a workload.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the messages say what it is")]
+#[allow(missing_docs, reason = "the error messages document the variants")]
 pub enum WorkloadError {
     #[error("unknown workload `{name}`. Use {}", known.join(", "))]
     UnknownWorkload { name: String, known: Vec<&'static str> },
@@ -324,33 +322,34 @@ impl WorkloadError {
     }
 }
 
-/// A line of the table of workloads.
+/// A row of [`WORKLOADS`].
 #[derive(Clone, Copy, Debug)]
 pub struct WorkloadEntry {
-    /// Its name.
+    /// The name, as given to `--workload`.
     pub name: &'static str,
-    /// One line for a person.
+    /// One-line description for users.
     pub summary: &'static str,
-    /// The model that checks its histories, as `labrys check --model` calls it, or the checker of session guarantees. Nothing was there before the
-    /// first operation.
+    /// The model that checks its histories, as given to `labrys check --model`, or the session-guarantee checker. The initial
+    /// state is empty.
     pub model: &'static str,
-    /// The workload whose operations its clients must have: itself, or another one, with which a system then has this one too.
+    /// The workload whose operations a client must implement, usually this one. A system that supports that workload supports
+    /// this one too.
     pub clients: &'static str,
-    /// Its share of the runs without `--workload`, if the system names it, is in proportion to this. 0: only for systems that
-    /// name no other.
+    /// Relative probability of being picked when `--workload` is not given. Weight 0 is picked only if the system lists nothing
+    /// else.
     pub weight: u32,
-    /// Builds it. The options have been validated.
+    /// Builds the workload from validated options.
     pub build: fn(&WorkloadOptions) -> Workload,
 }
 
-/// The workload called `name`.
+/// Validates `options` and builds the workload called `name`.
 pub fn build(name: &str, options: &WorkloadOptions) -> Result<Workload, WorkloadError> {
     let entry = entry(name)?;
     options.validate()?;
     Ok((entry.build)(options))
 }
 
-/// The row of the workload called `name`.
+/// Looks up the workload called `name`.
 pub fn entry(name: &str) -> Result<&'static WorkloadEntry, WorkloadError> {
     WORKLOADS.iter().find(|entry| entry.name == name).ok_or_else(|| WorkloadError::UnknownWorkload {
         name: name.to_owned(),
@@ -364,7 +363,7 @@ mod tests {
     use crate::testing::Simulation;
 
     #[test]
-    fn the_seed_decides_the_operations_of_every_workload() {
+    fn every_workload_is_a_function_of_its_seed() {
         for entry in WORKLOADS {
             let run = |seed| {
                 let options =
@@ -385,15 +384,15 @@ mod tests {
     }
 
     #[test]
-    fn any_number_of_threads_is_right_with_the_defaults() {
+    fn the_defaults_are_valid_for_any_concurrency() {
         for concurrency in [2, 3, 7, 50, 1000] {
             build("register", &WorkloadOptions { concurrency, ..WorkloadOptions::default() })
-                .expect("nothing else was asked for");
+                .expect("valid options");
         }
     }
 
     #[test]
-    fn options_that_make_no_sense_are_errors_that_name_the_option() {
+    fn invalid_options_are_rejected_by_name() {
         let refused = [
             (WorkloadOptions { concurrency: 0, ..WorkloadOptions::default() }, "concurrency"),
             (WorkloadOptions { concurrency: 1 << 40, ..WorkloadOptions::default() }, "concurrency"),

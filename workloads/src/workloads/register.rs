@@ -1,22 +1,19 @@
-//! The `register` workload: every key is a register that is read, written and compared-and-set.
+//! The `register` workload: reads, writes and compare-and-set on independent keys.
 //!
-//! The generator is that of Jepsen's linearizable register: groups of threads, each on a key of its own for a bounded number
-//! of operations and processes; in a group, half of the threads only read, so that reads go on while the others wait for
-//! time-outs, and the others write (one in three) or compare-and-set (two in three).
-//!
-//! Functions and values in the history:
+//! The generator follows Jepsen's linearizable register. Each group of threads works on its own key for a bounded number of
+//! operations and processes. Half of a group only reads, so that reads continue while writers wait for timeouts. The rest write
+//! (one in three) or compare-and-set (two in three).
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
-//! | `read` | nil | what the key holds; nil if it does not exist |
+//! | `read` | nil | the value; nil if the key does not exist |
 //! | `write` | the value | the same |
 //! | `cas` | `[expected new]` | the same |
 //!
-//! A `cas` that found another value than the expected one is `fail` with the error `:precondition-failed`; that is an
-//! observation, and the checker uses it. Any other `fail` means only that nothing happened.
+//! A `cas` that finds a different value is `fail` with the error `:precondition-failed`, which the checker treats as an
+//! observation. Any other `fail` means only that the operation had no effect.
 //!
-//! Keys are 0, 1, 2, … in order of use, each from its own random stream, so that a key's operations depend on the completions
-//! on that key only.
+//! Keys are numbered in order of use. Each has its own random stream, so its operations depend only on its own completions.
 
 use std::collections::VecDeque;
 
@@ -30,27 +27,27 @@ use crate::generator::{BoxGenerator, GeneratorExt, from_fn, mix_weighted, repeat
 
 /// The workload's name.
 pub const NAME: &str = "register";
-/// The error of a `cas` that found another value than the expected one.
+/// Error for a `cas` that found a value other than the expected one.
 pub const PRECONDITION_FAILED: &str = "precondition-failed";
 
 /// An operation on a register.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegisterOp {
-    /// What does the key hold?
+    /// Reads the value.
     Read,
-    /// The key shall hold this.
+    /// Writes a value.
     Write(Value),
-    /// If the key holds `expected`, it shall hold `new`.
+    /// Writes `new` if the current value is `expected`.
     CompareAndSet {
-        /// What it must hold; nil: it must not exist.
+        /// The required current value. Nil means that the key must not exist.
         expected: Value,
-        /// What it shall hold then.
+        /// The value to write.
         new: Value,
     },
 }
 
 impl RegisterOp {
-    /// What `op` asks for; `None` if it is not an operation on a register.
+    /// Parses `op`, or returns `None` if it is not a register operation.
     pub fn parse(op: &Op) -> Option<RegisterOp> {
         match (&*op.f, &op.value) {
             ("read", _) => Some(RegisterOp::Read),
@@ -70,30 +67,29 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let readers = options.threads_per_key() / 2;
     let (values, compare_and_set) = (options.values, options.compare_and_set);
     let updates = move || Updates { values, compare_and_set, written: 0, recent: VecDeque::new() };
-    options.key_by_key(NAME, move |_, seed| operations(readers, updates(), seed), |_| read())
+    options.per_key_workload(NAME, move |_, seed| operations(readers, updates(), seed), |_| read())
 }
 
-/// What does the key hold?
 pub(crate) fn read() -> Op {
     Op::new("read", Value::Nil)
 }
 
-/// Endless operations on one key.
+/// Returns an endless generator for one key.
 fn operations(readers: usize, mut updates: Updates, seed: Seed) -> BoxGenerator {
     let updates = from_fn(seed.fork("updates"), move |rng| updates.next(rng)).boxed();
     if readers == 0 {
-        // One thread must do both. As many reads as writes, and twice as many compare-and-sets.
+        // A single thread has to do both: as many reads as writes, and twice as many compare-and-sets.
         return mix_weighted(seed.fork("mix"), vec![(1, repeat(read()).boxed()), (3, updates)]).boxed();
     }
     reserve(vec![(readers, repeat(read()).boxed())], updates).boxed()
 }
 
-/// Makes writes and compare-and-sets.
+/// Produces writes and compare-and-sets.
 struct Updates {
     values: WrittenValues,
     compare_and_set: bool,
     written: i64,
-    /// The last few values that were asked to be written: what a compare-and-set may expect, if values are unique.
+    /// Recently generated values. With unique values, a compare-and-set expects one of these.
     recent: VecDeque<i64>,
 }
 
@@ -125,7 +121,8 @@ impl Updates {
         }
     }
 
-    /// `None`, if nothing was written yet. A missing key is not expected: that needs another command of most systems.
+    /// Picks the expected value, or returns `None` if there is no candidate yet. Never expects nil: most systems need a different
+    /// command for that.
     fn expected(&mut self, rng: &mut Rng) -> Option<Value> {
         let expected = match self.values {
             WrittenValues::Below(bound) => i64::from(rng.random_range(0..bound.max(1))),

@@ -1,18 +1,18 @@
-//! The `sessions` workload: reads and writes of a few keys that all clients use, for systems whose reads may be stale.
+//! The `sessions` workload: reads and writes of a few shared keys, for systems whose reads may be stale.
 //!
-//! Every process is a session. It accesses the keys in turn with the others, so it soon reads what it has written or has seen before, often right
-//! after it. Half of the operations write. After a number of operations a new key replaces a key. At the end every key is read once more.
+//! Every process is a session. With few keys, a session soon reads a key that it has written or read before. Half of the
+//! operations are writes. Keys are replaced after a number of operations, and each is read once more at the end.
 //!
-//! The operations are `read` and `write` of the workload `register`. Each value is written once under its key, so a read names the write that it
-//! shows.
+//! The operations are the `read` and `write` of the `register` workload. Values are unique per key, so a read identifies the
+//! write that it saw.
 //!
-//! What is checked are the session guarantees (Terry et al., "Session guarantees for weakly consistent replicated data", PDIS 1994), or what else is
-//! asked for.
+//! Checked against the guarantee given by `--consistency`; see Terry et al., "Session guarantees for weakly consistent replicated
+//! data", PDIS 1994.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
-use super::{Workload, WorkloadOptions, at_the_end};
+use super::{Workload, WorkloadOptions, final_phase};
 use crate::Op;
 use crate::generator::from_fn;
 use crate::register::read;
@@ -25,10 +25,10 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let used = Arc::new(AtomicI64::new(0));
     let mut keys = SharedKeys::new(Action::Write, options, Arc::clone(&used));
     let generator = from_fn(options.seed.fork(NAME), move |rng| operation(keys.step(false, rng)));
-    Workload { generator: options.paced(generator), final_generator: Some(at_the_end(used, |_| read())) }
+    Workload { generator: options.paced(generator), final_generator: Some(final_phase(used, |_| read())) }
 }
 
-/// The operation that does this.
+/// Converts a transaction step into a register operation.
 fn operation(Step { action, key, value }: Step) -> Op {
     let op = if action == Action::Read { read() } else { Op::new("write", value) };
     op.on_key(key)

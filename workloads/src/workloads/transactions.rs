@@ -1,10 +1,10 @@
-//! The workloads `list-append` and `rw-register`: transactions on a few keys that all clients share.
+//! The `list-append` and `rw-register` workloads: transactions on a few shared keys.
 //!
-//! A transaction has one to four steps; one in sixteen has up to sixteen. Each step accesses one of the keys in use, each with the same
-//! probability: the fewer there are, the more transactions meet. One transaction in four only reads; in the others half of the steps do.
-//! After a number of steps a new key replaces a key, so that lists stay short. At the end every key is read once more.
+//! A transaction has one to four steps; one in sixteen has up to sixteen. Each step picks an active key uniformly, so fewer keys
+//! mean more contention. One transaction in four is read-only; in the others, half of the steps are reads. Keys are replaced
+//! after a number of steps to keep lists short, and each is read once more at the end.
 //!
-//! The function in the history is `txn`. It is invoked with the steps, and `ok` with the same steps and what they have read:
+//! The function is `txn`. It is invoked with the steps, and completes with the same steps with the read values filled in:
 //!
 //! | step | what it does | workload |
 //! | --- | --- | --- |
@@ -12,7 +12,7 @@
 //! | `["append" key value]` | appends the value to the list under the key | `list-append` |
 //! | `["w" key value]` | writes the value to the key | `rw-register` |
 //!
-//! Each value is written once under its key, so a read names the transactions whose effects it shows (Kingsbury and Alvaro, "Elle: inferring
+//! Values are unique per key, so a read identifies the transactions that it observed (Kingsbury and Alvaro, "Elle: inferring
 //! isolation anomalies from experimental observations", VLDB 2020).
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use super::{LAST_ATTEMPTS, Workload, WorkloadOptions};
+use super::{MAX_FINAL_ATTEMPTS, Workload, WorkloadOptions};
 use crate::Op;
 use crate::generator::{
     BoxGenerator, GeneratorExt, clients as on_clients, cycle, each_thread, from_fn, from_iter, repeat,
@@ -31,27 +31,26 @@ use crate::generator::{
 pub(crate) const LIST_APPEND: &str = "list-append";
 pub(crate) const RW_REGISTER: &str = "rw-register";
 
-/// The function of a transaction.
 const TXN: &str = "txn";
-const USUAL_STEPS: usize = 4;
-const LONG_STEPS: usize = 16;
-/// One transaction in so many may be long.
+const MAX_STEPS: usize = 4;
+const MAX_LONG_STEPS: usize = 16;
+/// One in this many transactions may be long.
 const LONG_ONE_IN: u32 = 16;
-/// One transaction in so many only reads.
+/// One in this many transactions is read-only.
 const READ_ONLY_ONE_IN: u32 = 4;
-/// Fewest keys in use. With one key, each transaction would be an operation on a single object.
-const FEWEST_KEYS: usize = 2;
-/// So many keys are read by one transaction at the end.
+/// Minimum number of active keys. With one key, every transaction would be a single-object operation.
+const MIN_KEYS: usize = 2;
+/// Number of keys that each final transaction reads.
 const KEYS_PER_FINAL_READ: i64 = 10;
 
-/// What a step does.
+/// The kind of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// What does the key hold?
+    /// Reads the key.
     Read,
-    /// The list under the key gets one more element.
+    /// Appends an element to the key's list.
     Append,
-    /// The key shall hold this.
+    /// Overwrites the key.
     Write,
 }
 
@@ -70,16 +69,16 @@ impl Action {
 /// A step of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// What it does.
+    /// The kind of step.
     pub action: Action,
-    /// With which key.
+    /// The key that it accesses.
     pub key: Value,
-    /// What it writes, or has read.
+    /// The value written or read.
     pub value: Value,
 }
 
 impl Step {
-    /// A read of `key`.
+    /// Returns a read of `key`.
     pub fn read(key: Value) -> Step {
         Step { action: Action::Read, key, value: Value::Nil }
     }
@@ -96,27 +95,27 @@ impl Step {
     }
 }
 
-/// The steps of the transaction that `op` asks for; `None` if it is not a transaction.
+/// Returns the steps of `op`, or `None` if it is not a transaction.
 pub fn steps_of(op: &Op) -> Option<Vec<Step>> {
     if &*op.f == TXN { steps_in(&op.value) } else { None }
 }
 
-/// The steps that the value of an event of a transaction has; `None` if it has something else.
+/// Parses the value of a `txn` event, or returns `None` if it is malformed.
 pub fn steps_in(value: &Value) -> Option<Vec<Step>> {
     value.as_sequence()?.iter().map(Step::parse).collect()
 }
 
-/// The steps as the value of an event.
+/// Encodes `steps` as the value of an event.
 pub fn value_of(steps: &[Step]) -> Value {
     Value::vector(steps.iter().map(Step::to_value).collect::<Vec<Value>>())
 }
 
-/// The operation with these steps.
+/// Returns the `txn` operation with these steps.
 pub fn transaction(steps: &[Step]) -> Op {
     Op::new(TXN, value_of(steps))
 }
 
-/// What a transaction is `ok` with whose reads have returned `seen`, in their order.
+/// Returns the result of a transaction whose reads returned `seen`, in order.
 pub fn completed(mut steps: Vec<Step>, seen: Vec<Value>) -> Value {
     let reads = steps.iter_mut().filter(|step| step.action == Action::Read);
     reads.zip(seen).for_each(|(step, value)| step.value = value);
@@ -138,59 +137,59 @@ fn build(name: &str, write: Action, options: &WorkloadOptions) -> Workload {
     Workload { generator: options.paced(generator), final_generator: Some(final_reads(used)) }
 }
 
-struct InUse {
+struct ActiveKey {
     key: i64,
     steps: u64,
     written: i64,
 }
 
-/// The keys that all clients use, and what they do to them.
+/// The active keys, shared by all clients.
 pub(crate) struct SharedKeys {
-    /// How they change a key.
+    /// The action used for writes.
     write: Action,
-    keys: Vec<InUse>,
-    /// The number of keys that are or were in use.
+    keys: Vec<ActiveKey>,
+    /// Number of keys allocated so far.
     used: Arc<AtomicI64>,
     steps_per_key: u64,
 }
 
 impl SharedKeys {
-    /// As many keys as the options say, but at least two. `used` becomes the number of keys that are or were in use.
+    /// Allocates `options.key_count` keys, but at least two. Allocated keys are counted in `used`.
     pub(crate) fn new(write: Action, options: &WorkloadOptions, used: Arc<AtomicI64>) -> SharedKeys {
-        let keys = (0..options.key_count.max(FEWEST_KEYS)).map(|_| next_key(&used)).collect();
+        let keys = (0..options.key_count.max(MIN_KEYS)).map(|_| next_key(&used)).collect();
         SharedKeys { write, keys, used, steps_per_key: options.ops_per_key }
     }
 
     fn next_transaction(&mut self, rng: &mut Rng) -> Op {
-        let most = if rng.random_range(0..LONG_ONE_IN) == 0 { LONG_STEPS } else { USUAL_STEPS };
+        let max_steps = if rng.random_range(0..LONG_ONE_IN) == 0 { MAX_LONG_STEPS } else { MAX_STEPS };
         let only_reads = rng.random_range(0..READ_ONLY_ONE_IN) == 0;
-        let count = rng.random_range(1..=most);
+        let count = rng.random_range(1..=max_steps);
         let steps: Vec<Step> = (0..count).map(|_| self.step(only_reads, rng)).collect();
         transaction(&steps)
     }
 
-    /// A read of one of the keys or, if it may be one, a write of a value that no other one writes there.
+    /// Returns a read of a random key or, unless `only_reads`, possibly a write of a unique value.
     pub(crate) fn step(&mut self, only_reads: bool, rng: &mut Rng) -> Step {
         let position = rng.random_range(0..self.keys.len());
-        let in_use = &mut self.keys[position];
-        if in_use.steps >= self.steps_per_key {
-            *in_use = next_key(&self.used);
+        let active = &mut self.keys[position];
+        if active.steps >= self.steps_per_key {
+            *active = next_key(&self.used);
         }
-        in_use.steps += 1;
-        let key = Value::Int(in_use.key);
+        active.steps += 1;
+        let key = Value::Int(active.key);
         if only_reads || rng.random() {
             return Step::read(key);
         }
-        in_use.written += 1;
-        Step { action: self.write, key, value: Value::Int(in_use.written) }
+        active.written += 1;
+        Step { action: self.write, key, value: Value::Int(active.written) }
     }
 }
 
-fn next_key(used: &AtomicI64) -> InUse {
-    InUse { key: used.fetch_add(1, Ordering::SeqCst), steps: 0, written: 0 }
+fn next_key(used: &AtomicI64) -> ActiveKey {
+    ActiveKey { key: used.fetch_add(1, Ordering::SeqCst), steps: 0, written: 0 }
 }
 
-/// Reads of all keys that were used, some by each transaction, which is tried a few times until it is `ok`.
+/// Reads all used keys in batches, retrying each batch a few times until it is `ok`.
 fn final_reads(used: Arc<AtomicI64>) -> BoxGenerator {
     let read = Arc::new(AtomicI64::new(0));
     let on_thread = move |_| {
@@ -201,7 +200,7 @@ fn final_reads(used: Arc<AtomicI64>) -> BoxGenerator {
             let steps: Vec<Step> = (first..end).map(|key| Step::read(Value::Int(key))).collect();
             match steps.is_empty() {
                 true => from_iter([]).boxed(),
-                false => repeat(transaction(&steps)).until_ok().limit(LAST_ATTEMPTS).boxed(),
+                false => repeat(transaction(&steps)).until_ok().limit(MAX_FINAL_ATTEMPTS).boxed(),
             }
         };
         cycle(next).boxed()

@@ -1,19 +1,19 @@
-//! The `watch` workload: clients that learn from watches what others write, and resume them again and again.
+//! The `watch` workload: clients observe writes through watches, which they resume repeatedly.
 //!
-//! Groups of threads, each on a key of its own. Half of the operations write a new value. The others begin a watch after a change that an earlier
-//! one has delivered, mostly the latest, and return what has changed since. So each watch resumes another one, often at another node. At the end,
-//! each key is watched once more.
+//! Each group of threads works on its own key. Half of the operations write a new value. The others start a watch after a
+//! previously delivered change, usually the latest, and return all changes since. Every watch thus resumes another, often on a
+//! different node. At the end, each key is watched once more.
 //!
-//! Functions and values in the history, which are those of a log:
+//! The history is that of a log:
 //!
 //! | f | invoked with | `ok` with |
 //! | --- | --- | --- |
-//! | `send` | the new value of the key, a text | the same |
+//! | `send` | the new value of the key, a string | the same |
 //! | `poll` | nil: from the first change on; or `[n position]`: from the `n`-th change on, counted from 0 | `[[n value position] …]`: all changes from there on, in order; `[]`: there are no others |
 //!
-//! A position is whatever the system needs to resume a watch behind that change. The checker does not use it.
+//! A position is whatever the system needs to resume a watch after that change. The checker ignores it.
 //!
-//! The model is `log`: all changes come once and in order, no change is missing, and none was never made.
+//! The model is `log`: every change is delivered exactly once and in order, and only real changes are delivered.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,25 +29,25 @@ use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assig
 /// The workload's name.
 pub const NAME: &str = "watch";
 
-/// Watches resume behind one of so many changes: those that watches delivered last.
-const PLACES: usize = 3;
+/// Number of recent cursors that a watch may resume from.
+const RECENT_CURSORS: usize = 3;
 
-/// An operation on a key that is watched.
+/// An operation on a watched key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchOp {
-    /// The key shall hold this.
+    /// Writes a value.
     Send(Value),
-    /// What has changed?
+    /// Returns the changes after the known ones.
     Poll {
-        /// How many changes are known.
+        /// Number of changes already delivered.
         known: u64,
-        /// The position of the last of them; nil if none is known.
+        /// Position of the last delivered change, or nil if there is none.
         position: Value,
     },
 }
 
 impl WatchOp {
-    /// What `op` asks for; `None` if it is not an operation on a key that is watched.
+    /// Parses `op`, or returns `None` if it is not a watch operation.
     pub fn parse(op: &Op) -> Option<WatchOp> {
         match (&*op.f, op.value.as_sequence()) {
             ("send", _) => Some(WatchOp::Send(op.value.clone())),
@@ -61,7 +61,7 @@ impl WatchOp {
     }
 }
 
-/// What a poll is `ok` with: changes, each with its position, behind `known` others.
+/// Returns the result of a poll: `changes` as (value, position) pairs, numbered from `known`.
 pub fn delivered(known: u64, changes: impl IntoIterator<Item = (Value, Value)>) -> Value {
     let numbered = (known.cast_signed()..).zip(changes);
     let records = numbered.map(|(n, (value, position))| Value::vector(vec![Value::Int(n), value, position]));
@@ -72,10 +72,10 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let latest = Latest::default();
     let of_watchers = latest.clone();
     let watchers = move |key: &Value, seed| Watchers::new(key.clone(), seed, of_watchers.clone()).boxed();
-    options.key_by_key(NAME, watchers, move |key| Op::new("poll", latest.of(key)))
+    options.per_key_workload(NAME, watchers, move |key| Op::new("poll", latest.of(key)))
 }
 
-/// By key, where a watch resumes that knows everything that any watch has delivered.
+/// The newest cursor of each key.
 #[derive(Clone, Default)]
 struct Latest(Arc<Mutex<BTreeMap<Value, Value>>>);
 
@@ -84,38 +84,38 @@ impl Latest {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned().unwrap_or_default()
     }
 
-    fn set(&self, key: &Value, place: Value) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), place);
+    fn set(&self, key: &Value, cursor: Value) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), cursor);
     }
 }
 
-/// Those who write a key and watch it.
+/// Generator for the writers and watchers of one key.
 struct Watchers {
     key: Value,
     rng: Rng,
     sent: u64,
-    /// How many changes are known.
+    /// Number of changes delivered so far.
     known: i64,
-    /// Where watches resume, the latest place last; nil is the beginning.
-    places: Vec<Value>,
+    /// Recent cursors, newest last. Nil means the start.
+    cursors: Vec<Value>,
     latest: Latest,
 }
 
 impl Watchers {
     fn new(key: Value, seed: Seed, latest: Latest) -> Watchers {
-        Watchers { key, rng: seed.rng(), sent: 0, known: 0, places: vec![Value::Nil], latest }
+        Watchers { key, rng: seed.rng(), sent: 0, known: 0, cursors: vec![Value::Nil], latest }
     }
 
     fn next_op(&mut self) -> Op {
         if self.rng.random() {
             self.sent += 1;
-            // No number: an answer that repeats it could be taken for an offset.
+            // Not an integer: a completion that echoes it could be mistaken for an offset.
             return Op::new("send", Value::from(format!("#{}", self.sent)));
         }
         let is_behind = self.rng.random_range(0..4) == 0;
-        let newest = self.places.len() - 1;
+        let newest = self.cursors.len() - 1;
         let position = if is_behind { self.rng.random_range(0..=newest) } else { newest };
-        Op::new("poll", self.places[position].clone())
+        Op::new("poll", self.cursors[position].clone())
     }
 }
 
@@ -135,11 +135,11 @@ impl Generator for Watchers {
         let Some([Value::Int(n), _, position]) = last else { return };
         if *n >= self.known {
             self.known = n.saturating_add(1);
-            let place = Value::vector(vec![Value::Int(self.known), position.clone()]);
-            self.latest.set(&self.key, place.clone());
-            self.places.push(place);
-            if self.places.len() > PLACES {
-                self.places.remove(0);
+            let cursor = Value::vector(vec![Value::Int(self.known), position.clone()]);
+            self.latest.set(&self.key, cursor.clone());
+            self.cursors.push(cursor);
+            if self.cursors.len() > RECENT_CURSORS {
+                self.cursors.remove(0);
             }
         }
     }

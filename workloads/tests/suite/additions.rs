@@ -1,4 +1,4 @@
-//! The workloads of sets, counters, queues and identifiers, on simulated threads.
+//! The `set`, `counter`, `queue` and `ids` workloads.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use labrys_workloads::{Op, Outcome};
 use crate::support::{by_key, count, run_on_map};
 
 #[test]
-fn a_third_reads_and_no_element_is_added_to_a_set_twice() {
+fn a_third_of_the_operations_read_and_set_elements_are_unique() {
     let (set, counter) = (run_on_map("set").0, run_on_map("counter").0);
     assert!((3_000..3_700).contains(&count(&set, "read")), "{}", count(&set, "read"));
     assert_eq!(count(&counter, "read") + count(&counter, "increment"), 10_000);
@@ -45,7 +45,7 @@ fn a_read_of_a_key_that_does_not_exist_returns_its_argument() {
 }
 
 #[test]
-fn identifiers_come_from_the_same_keys_in_the_whole_run() {
+fn ids_uses_the_same_keys_throughout_the_run() {
     let (simulated, last) = run_on_map("ids");
     assert_eq!(count(&simulated, "generate"), 10_000);
     let keys = |simulated: &Simulated| -> Vec<i64> { by_key(simulated.invocations()).into_keys().collect() };

@@ -1,11 +1,11 @@
-//! The workload of accounts, on simulated threads.
+//! The `bank` workload.
 
 use labrys_history::{Event, EventKind, Value};
 
 use crate::support::{count, run_on_map};
 
 #[test]
-fn balances_change_and_stay_positive_and_their_sum_stays_the_same() {
+fn transfers_preserve_the_total_and_never_overdraw() {
     let (simulated, _) = run_on_map("bank");
     assert!((4_500..5_500).contains(&count(&simulated, "transfer")), "{}", count(&simulated, "transfer"));
     let balances = |event: &Event| match &event.value {

@@ -1,4 +1,4 @@
-//! Order, choice, bounds and pace.
+//! Combinators for sequencing, choice, limits and rate.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::support::{
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 #[test]
-fn the_gaps_of_a_poisson_process_vary_as_much_as_they_are_long() {
+fn stagger_gaps_have_equal_mean_and_standard_deviation() {
     let staggered = forever("read").stagger(MILLISECOND, Seed(1));
     let simulated = Simulation::new(100).latency_ns(1).operation_limit(20_000).run(staggered);
     let times: Vec<f64> = simulated.invocations().map(|event| event.time_ns as f64).collect();
@@ -30,7 +30,7 @@ fn the_gaps_of_a_poisson_process_vary_as_much_as_they_are_long() {
 }
 
 #[test]
-fn a_stagger_does_not_make_up_for_a_second_in_which_every_thread_was_stuck() {
+fn stagger_does_not_burst_after_a_stall() {
     let mut stuck = true;
     let simulated = Simulation::new(1)
         .reply(move |invocation| {
@@ -40,13 +40,13 @@ fn a_stagger_does_not_make_up_for_a_second_in_which_every_thread_was_stuck() {
         .operation_limit(100)
         .run(clients(forever("read").stagger(MILLISECOND, Seed(1))));
     let times = times_ms(&simulated);
-    // The one that was due, and those of the last ten milliseconds.
+    // The operation that was due, plus a backlog of at most ten milliseconds.
     let at_once = times.iter().skip(1).filter(|ms| **ms <= times[0] + 1_001).count();
     assert!((2..30).contains(&at_once), "{times:?}");
 }
 
 #[test]
-fn a_time_limit_counts_from_when_it_is_first_asked_and_excludes_its_end() {
+fn a_time_limit_starts_at_the_first_peek_and_is_exclusive() {
     let limited = phases(vec![numbered("a", 3), forever("b").time_limit(MILLISECOND * 30).boxed()]);
     let simulated = Simulation::new(1).latency_ns(10 * MILLISECOND_NS).run(clients(limited));
     assert_eq!(functions(&simulated), ["a", "a", "a", "b", "b", "b"]);
@@ -86,7 +86,7 @@ fn phases_wait_for_the_nemesis_if_it_is_in_their_scope() {
 }
 
 #[test]
-fn a_mix_draws_its_children_in_proportion_to_their_weights_until_they_are_exhausted() {
+fn a_mix_picks_children_by_weight_until_they_are_exhausted() {
     let weighted = mix_weighted(Seed(3), vec![(1, forever("a")), (9, forever("b"))]).limit(30_000);
     let simulated = Simulation::new(10).run(weighted);
     assert!(count(&simulated, "a").abs_diff(3_000) < 200, "{}", count(&simulated, "a"));
@@ -125,7 +125,7 @@ fn a_cycle_starts_again_and_ends_at_the_first_empty_round() {
 }
 
 #[test]
-fn until_ok_tries_until_an_operation_of_its_own_succeeded() {
+fn until_ok_retries_until_one_of_its_own_operations_succeeds() {
     let simulated =
         Simulation::new(1).reply(ok_at_the_third_attempt()).run(clients(forever("read").until_ok()));
     let kinds: Vec<EventKind> = simulated.events.iter().map(|event| event.kind).collect();
@@ -143,7 +143,7 @@ fn until_ok_tries_until_an_operation_of_its_own_succeeded() {
 }
 
 #[test]
-fn a_process_limit_ends_before_one_process_too_many_could_take_part() {
+fn a_process_limit_is_never_exceeded() {
     let limited = forever("read").process_limit(5);
     let simulated = Simulation::new(2).reply(|_| Reply::info(1)).run(limited);
     let mut processes: Vec<_> = simulated.invocations().map(|event| event.process.clone()).collect();
@@ -155,20 +155,20 @@ fn a_process_limit_ends_before_one_process_too_many_could_take_part() {
 }
 
 #[test]
-fn a_generator_that_waits_for_what_cannot_happen_is_noticed() {
+fn a_deadlocked_generator_is_detected() {
     let never = forever("read").on_threads(|_| false);
     assert_eq!(Simulation::new(1).run(never).end, End::Stuck);
     assert_eq!(Simulation::new(1).run(from_iter([])).end, End::Exhausted);
 }
 
 #[test]
-fn a_function_is_called_once_per_operation_with_the_stream_of_its_seed() {
+fn from_fn_is_called_once_per_operation_with_its_seeded_rng() {
     let expected: Vec<i64> = {
         let mut rng = Seed(5).rng();
         (0..100).map(|_| rng.random_range(0..1000)).collect()
     };
     let random = from_fn(Seed(5), |rng| Op::new("write", Value::Int(rng.random_range(0..1000))));
-    // Slow threads make the interpreter ask again and again without taking.
+    // Slow threads make the interpreter peek repeatedly without taking.
     let simulated = Simulation::new(1).run(any(vec![
         random.limit(100).boxed(),
         forever("tick").stagger(Duration::from_micros(1), Seed(1)).limit(3000).boxed(),

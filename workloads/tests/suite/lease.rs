@@ -1,4 +1,4 @@
-//! The lease workload, on simulated threads.
+//! The `lease` workload.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ fn options() -> WorkloadOptions {
     }
 }
 
-/// On a map whose leases last until they are revoked.
+/// Runs against a map whose leases never expire.
 fn run(options: &WorkloadOptions) -> Simulated {
     let map = InMemory::new(Breakage::None);
     Simulation::new(options.concurrency)
@@ -35,10 +35,10 @@ fn invoked<'e>(events: &[&'e Event], f: &str) -> Vec<&'e Event> {
 }
 
 #[test]
-fn a_key_has_one_lease_one_value_and_is_kept_alive_three_times_in_its_time() {
+fn a_key_gets_one_lease_and_one_put_and_is_renewed_three_times_per_ttl() {
     let simulated = run(&options());
     let keys = by_key(&simulated.events);
-    assert!(keys.len() > 20, "{} lives in five minutes", keys.len());
+    assert!(keys.len() > 20, "{} keys in five minutes", keys.len());
     let mut kept = 0;
     for (key, events) in &keys {
         let (grants, puts) = (invoked(events, "grant"), invoked(events, "put"));
@@ -54,11 +54,11 @@ fn a_key_has_one_lease_one_value_and_is_kept_alive_three_times_in_its_time() {
         }
         kept = kept.max(times.len());
     }
-    assert!(kept > 15, "some are kept alive for long: {kept}");
+    assert!(kept > 15, "no lease was renewed often: {kept}");
 }
 
 #[test]
-fn leases_are_shorter_on_a_system_that_chooses_a_leader_sooner() {
+fn ttls_scale_with_the_failover_time() {
     for (failover_ms, expected) in [(0, 100..=300), (150, 450..=1_350), (u64::MAX, 1_000..=3_000)] {
         let simulated = run(&WorkloadOptions { failover_ms, time_limit_ms: 60_000, ..options() });
         let grants = simulated.invocations().filter(|event| *event.f == *"grant");
@@ -68,13 +68,13 @@ fn leases_are_shorter_on_a_system_that_chooses_a_leader_sooner() {
 }
 
 #[test]
-fn some_leases_are_revoked_and_others_left_alone_and_all_are_read_in_the_end() {
+fn leases_are_revoked_or_left_to_expire_and_then_read() {
     let simulated = run(&options());
     let keys = by_key(&simulated.events);
     let (mut revoked, mut left_alone) = (0, 0);
-    // The last ones are cut off by the time limit.
+    // The last keys are cut off by the time limit.
     for (key, events) in keys.iter().take(keys.len() - 4) {
-        let last = events.iter().rposition(|event| *event.f != *"read").expect("a life has a beginning");
+        let last = events.iter().rposition(|event| *event.f != *"read").expect("a grant");
         let reads: Vec<bool> = events[last..]
             .iter()
             .filter(|event| *event.f == *"read" && event.kind == EventKind::Ok)
@@ -82,7 +82,7 @@ fn some_leases_are_revoked_and_others_left_alone_and_all_are_read_in_the_end() {
             .collect();
         if invoked(events, "revoke").is_empty() {
             left_alone += 1;
-            // This store never ends a lease by itself: it is watched until the checker would be sure.
+            // Leases never expire in this map, so the key is read until the checker would be sure.
             let watched_ns = events.last().expect("events").time_ns - events[last].time_ns;
             assert!(watched_ns >= 15_000 * MILLISECOND_NS, "key {key}: {watched_ns} ns");
             assert!(reads.iter().all(|is_nothing| !is_nothing), "key {key}");
@@ -95,7 +95,7 @@ fn some_leases_are_revoked_and_others_left_alone_and_all_are_read_in_the_end() {
 }
 
 #[test]
-fn what_fails_is_tried_again_and_a_lease_that_ended_is_not() {
+fn failed_operations_are_retried_unless_the_lease_has_ended() {
     let map = InMemory::new(Breakage::None);
     let mut attempts: BTreeMap<(String, Option<Value>), u64> = BTreeMap::new();
     let simulated = Simulation::new(3)
@@ -121,9 +121,9 @@ fn what_fails_is_tried_again_and_a_lease_that_ended_is_not() {
         assert_eq!(invoked(events, "grant").len(), 3, "key {key}");
         let puts = invoked(events, "put");
         assert_eq!(puts.len(), 3, "key {key}");
-        assert!(puts.windows(2).all(|pair| pair[0].value != pair[1].value), "no value twice");
+        assert!(puts.windows(2).all(|pair| pair[0].value != pair[1].value), "values must be unique");
         let kept = invoked(events, "keep-alive").len();
-        assert!(kept <= 6, "key {key}: nobody keeps alive what has ended");
+        assert!(kept <= 6, "key {key}: an ended lease was renewed");
         if kept == 6 {
             ended += 1;
             assert!(invoked(events, "revoke").is_empty(), "key {key}");
@@ -133,7 +133,7 @@ fn what_fails_is_tried_again_and_a_lease_that_ended_is_not() {
 }
 
 #[test]
-fn one_thread_is_left_to_the_keeper_when_reads_hang() {
+fn one_thread_stays_free_for_the_holder_when_reads_hang() {
     let map = InMemory::new(Breakage::None);
     let simulated = Simulation::new(2)
         .reply(move |invocation| {
@@ -153,7 +153,7 @@ fn one_thread_is_left_to_the_keeper_when_reads_hang() {
 }
 
 #[test]
-fn one_thread_does_both() {
+fn a_single_thread_both_renews_and_reads() {
     let simulated = run(&WorkloadOptions { concurrency: 1, key_count: 1, ..options() });
     assert!(count(&simulated, "keep-alive") > 10 && count(&simulated, "read") > 100);
 }
@@ -166,7 +166,7 @@ fn the_history_of_a_seed_never_changes_between_versions() {
         .take(6)
         .map(|event| format!("{} {} {}", event.process, event.f, event.value))
         .collect();
-    // Recorded once: a change here changes what every committed seed of every user does.
+    // Golden values: changing them changes the meaning of every seed that users have committed.
     assert_eq!(lines, RECORDED);
 }
 

@@ -1,4 +1,4 @@
-//! The lock workload, on simulated threads.
+//! The `lock` workload.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use labrys_history::{Event, EventKind, Value};
 use crate::support::{count, run_on_map};
 
 #[test]
-fn writes_have_tokens_that_were_given_and_some_are_too_late() {
+fn writes_use_issued_tokens_and_some_are_stale() {
     let (simulated, _) = run_on_map("lock");
     let ok = |event: &&Event| event.kind == EventKind::Ok;
     let given = simulated.events.iter().filter(ok).filter(|event| &*event.f == "acquire");

@@ -1,4 +1,4 @@
-//! What generators, workloads and clients promise, each promise a test whose name is the sentence.
+//! Tests of generators, workloads and clients.
 
 mod additions;
 mod bank;

@@ -1,4 +1,4 @@
-//! The contract between generators and interpreters: asking changes nothing, and the same completions give the same operations.
+//! The contract between generators and interpreters: peeking is idempotent, and equal completions produce equal operations.
 
 use std::time::Duration;
 
@@ -15,17 +15,17 @@ use rand::Rng as _;
 
 use crate::support::{forever, numbered};
 
-/// Asks `times` more often than the interpreter does.
-struct Nagging<G> {
+/// Repeats every peek `times` more times.
+struct RepeatedPeeks<G> {
     inner: G,
     times: usize,
 }
 
-impl<G: Generator> Generator for Nagging<G> {
+impl<G: Generator> Generator for RepeatedPeeks<G> {
     fn peek(&mut self, context: &Context<'_>) -> Peek {
         let answer = self.inner.peek(context);
         for _ in 0..self.times {
-            assert_eq!(self.inner.peek(context), answer, "the answer changed though nothing else did");
+            assert_eq!(self.inner.peek(context), answer, "peek is not idempotent");
         }
         answer
     }
@@ -39,7 +39,7 @@ impl<G: Generator> Generator for Nagging<G> {
     }
 }
 
-/// A generator of random shape: every combinator, nested.
+/// Builds a random tree of combinators.
 fn arbitrary(seed: Seed, depth: u32) -> BoxGenerator {
     let mut rng = seed.rng();
     let child = |name: &str| arbitrary(seed.fork(name), depth.saturating_sub(1));
@@ -92,10 +92,10 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn asking_more_often_changes_nothing(seed: u64, times in 1_usize..4) {
-        let asked_once = simulate(arbitrary(Seed(seed), 4), Seed(seed));
-        let nagged = simulate(Nagging { inner: arbitrary(Seed(seed), 4), times }, Seed(seed));
-        prop_assert_eq!(asked_once, nagged);
+    fn extra_peeks_change_nothing(seed: u64, times in 1_usize..4) {
+        let peeked_once = simulate(arbitrary(Seed(seed), 4), Seed(seed));
+        let repeated = simulate(RepeatedPeeks { inner: arbitrary(Seed(seed), 4), times }, Seed(seed));
+        prop_assert_eq!(peeked_once, repeated);
     }
 
     #[test]
@@ -107,7 +107,7 @@ proptest! {
 
     #[test]
     fn a_child_that_loses_every_tie_loses_no_operation(seed: u64, count in 1_i64..40) {
-        // Its competitor is ready all the time; every number must come, once and in order.
+        // The competitor is always ready. Every number must still appear once, in order.
         let competitor = forever("noise").limit(300).boxed();
         let simulated = simulate(any(vec![competitor, numbered("count", count)]), Seed(seed));
         let numbers: Vec<i64> =
@@ -117,7 +117,7 @@ proptest! {
 }
 
 #[test]
-fn the_random_generators_of_these_tests_do_exercise_something() {
+fn the_random_generators_produce_operations() {
     let operations: usize =
         (0..200).map(|seed| simulate(arbitrary(Seed(seed), 4), Seed(seed)).invocations().count()).sum();
     assert!(operations > 2_000, "{operations}");

@@ -1,4 +1,4 @@
-//! The register workload, on simulated threads.
+//! The `register` workload.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ fn options() -> WorkloadOptions {
 #[test]
 fn half_of_the_threads_read_and_of_the_rest_two_thirds_compare_and_set() {
     let simulated = run("register", &options());
-    // A thousand milliseconds, ten threads, a millisecond each.
+    // Ten threads for 1,000 ms, at 1 ms per operation.
     assert_eq!(simulated.invocations().count(), 10_000);
     let [reads, writes, sets] = ["read", "write", "cas"].map(|f| count(&simulated, f));
     assert_eq!(reads + writes + sets, 10_000);
@@ -26,7 +26,7 @@ fn half_of_the_threads_read_and_of_the_rest_two_thirds_compare_and_set() {
 }
 
 #[test]
-fn every_operation_is_one_on_a_register_with_small_values() {
+fn all_operations_are_register_operations_with_small_values() {
     for event in run("register", &options()).invocations() {
         let op = Op { f: event.f.clone(), key: event.key.clone(), value: event.value.clone() };
         let values = match RegisterOp::parse(&op).expect("an operation on a register") {
@@ -53,7 +53,7 @@ fn unique_values_are_unique_on_their_key() {
 }
 
 #[test]
-fn a_key_is_left_after_its_operations_and_at_any_time_so_many_are_worked_on() {
+fn ops_per_key_and_key_count_are_respected() {
     let options = WorkloadOptions { ops_per_key: 50, key_count: 2, ..options() };
     let simulated = run("register", &options);
     let per_key = by_key(simulated.invocations());
@@ -66,7 +66,7 @@ fn a_key_is_left_after_its_operations_and_at_any_time_so_many_are_worked_on() {
 }
 
 #[test]
-fn a_key_whose_operations_all_end_info_is_left_before_it_has_too_many_processes() {
+fn a_key_is_abandoned_before_it_exceeds_the_process_limit() {
     let options = WorkloadOptions { processes_per_key: Some(12), ..options() };
     let simulated = Simulation::new(10)
         .reply(|_| Reply::info(10 * MILLISECOND_NS))
@@ -80,14 +80,14 @@ fn a_key_whose_operations_all_end_info_is_left_before_it_has_too_many_processes(
 }
 
 #[test]
-fn a_rate_is_kept() {
+fn the_rate_is_respected() {
     let options = WorkloadOptions { rate_per_second: Some(500.0), ..options() };
     let operations = run("register", &options).invocations().count();
     assert!(operations.abs_diff(500) < 60, "{operations}");
 }
 
 #[test]
-fn the_operations_of_a_key_do_not_depend_on_what_happens_on_other_keys() {
+fn keys_are_independent() {
     let of_key_0 = |slow_key: i64| -> Vec<(String, Value)> {
         let simulated = Simulation::new(2)
             .reply(move |invocation| {
@@ -138,7 +138,7 @@ fn the_history_of_a_seed_never_changes_between_versions() {
             format!("{process} {} {key} {}", event.f, event.value)
         })
         .collect();
-    // Recorded once: a change here changes what every committed seed of every user does.
+    // Golden values: changing them changes the meaning of every seed that users have committed.
     assert_eq!(lines, RECORDED);
 }
 

@@ -1,4 +1,4 @@
-//! The workload of sessions, on simulated threads.
+//! The `sessions` workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 

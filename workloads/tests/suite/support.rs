@@ -1,4 +1,4 @@
-//! What the tests share.
+//! Shared test helpers.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use labrys_workloads::{Op, Workload};
 
 pub const MILLISECOND_NS: u64 = 1_000_000;
 
-/// The same operation for ever.
+/// Repeats the operation `f` forever.
 pub fn forever(f: &str) -> BoxGenerator {
     repeat(Op::new(f, Value::Nil)).boxed()
 }
@@ -38,7 +38,7 @@ pub fn count(simulated: &Simulated, f: &str) -> usize {
     simulated.invocations().filter(|event| *event.f == *f).count()
 }
 
-/// The number of an event's key.
+/// Returns the integer key of `event`.
 pub fn key_of(event: &Event) -> i64 {
     event.key.as_ref().and_then(Value::as_int).expect("every operation has a key")
 }
@@ -60,17 +60,17 @@ pub fn thread(event: &Event, client_count: u64) -> Option<u64> {
     }
 }
 
-/// A workload with options that are right.
+/// Builds a workload, panicking on invalid options.
 pub fn build(workload: &str, options: &WorkloadOptions) -> Workload {
-    labrys_workloads::build(workload, options).expect("the options are right")
+    labrys_workloads::build(workload, options).expect("valid options")
 }
 
-/// A workload whose operations all succeed.
+/// Runs a workload in which every operation succeeds.
 pub fn run(workload: &str, options: &WorkloadOptions) -> Simulated {
     Simulation::new(options.concurrency).seed(options.seed).run(build(workload, options).generator)
 }
 
-/// Every operation fails at first, then nobody knows, and then it succeeds.
+/// Replies `fail`, then `info`, then `ok` to repeats of the same operation.
 pub fn ok_at_the_third_attempt() -> impl FnMut(&Invocation) -> Reply {
     let mut attempts: BTreeMap<String, u64> = BTreeMap::new();
     move |invocation| {
@@ -84,12 +84,12 @@ pub fn ok_at_the_third_attempt() -> impl FnMut(&Invocation) -> Reply {
     }
 }
 
-/// What a map says after a millisecond.
+/// Executes `op` on `map` with a latency of 1 ms.
 pub fn reply(map: &InMemory, op: &Op) -> Reply {
     Reply { latency_ns: MILLISECOND_NS, outcome: map.perform(op) }
 }
 
-/// A second of a workload on a map that does what it is asked for, and what the clients do in the end.
+/// Runs a workload against a correct map for one second. Returns the main and the final phase.
 pub fn run_on_map(workload: &str) -> (Simulated, Simulated) {
     let options = WorkloadOptions { time_limit_ms: 1_000, seed: Seed(1), ..WorkloadOptions::default() };
     let Workload { generator, final_generator } = build(workload, &options);
@@ -100,5 +100,5 @@ pub fn run_on_map(workload: &str) -> (Simulated, Simulated) {
             .reply(move |invocation| reply(&map, &invocation.op))
             .run(generator)
     };
-    (run(generator), run(final_generator.expect("each key is looked at once more")))
+    (run(generator), run(final_generator.expect("a final phase")))
 }

@@ -1,4 +1,4 @@
-//! Who does what: routing to threads, processes, independent keys.
+//! Thread routing, process retirement and independent keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -57,7 +57,7 @@ fn operations_for_the_nemesis_go_to_the_nemesis_and_those_for_clients_do_not() {
 }
 
 #[test]
-fn every_thread_has_a_generator_of_its_own() {
+fn each_thread_gets_its_own_generator() {
     let own = each_thread(|thread| match thread {
         Thread::Client(number) => numbered(&format!("of-{number}"), 3),
         Thread::Nemesis => numbered("of-nemesis", 2),
@@ -139,7 +139,7 @@ fn groups_work_on_their_keys_at_the_same_time() {
 }
 
 #[test]
-fn what_remains_of_a_division_of_threads_belongs_to_the_last_group() {
+fn the_last_group_gets_the_remaining_threads() {
     let lifted = concurrent_keys(2, keys(2), |_| forever("read").limit(200).boxed());
     let simulated = Simulation::new(5).run(clients(lifted));
     let sizes: Vec<usize> = threads_by_key(&simulated, 5).values().map(BTreeSet::len).collect();
@@ -154,7 +154,7 @@ fn fewer_threads_than_a_group_needs_are_one_group() {
 }
 
 #[test]
-fn keys_of_one_group_come_one_after_the_other_and_those_without_operations_are_skipped() {
+fn a_group_takes_keys_in_order_and_skips_empty_ones() {
     let lifted = concurrent_keys(usize::MAX, keys(4), |key| {
         numbered("read", if key.as_int() == Some(2) { 0 } else { 25 })
     });
@@ -165,7 +165,7 @@ fn keys_of_one_group_come_one_after_the_other_and_those_without_operations_are_s
 
 #[test]
 fn a_late_completion_of_the_previous_key_does_not_count_for_the_next() {
-    // Key 0 ends after two operations are invoked; their successes arrive while key 1, which needs one of its own, is on.
+    // Key 0 is exhausted after two invocations. They succeed while key 1 is active, and must not count as its success.
     let lifted = concurrent_keys(usize::MAX, keys(2), |key| match key.as_int() {
         Some(0) => forever("read").limit(2).boxed(),
         _ => forever("read").until_ok().limit(3).boxed(),

@@ -1,4 +1,4 @@
-//! The workloads of transactions, on simulated threads.
+//! The transactional workloads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ fn transactions(simulated: &Simulated) -> Vec<Vec<Step>> {
 }
 
 #[test]
-fn a_few_transactions_are_long_and_a_quarter_only_reads() {
+fn a_few_transactions_are_long_and_a_quarter_are_read_only() {
     for name in NAMES {
         let all = transactions(&run(name, &options()));
         assert_eq!(all.len(), 10_000);

@@ -1,4 +1,4 @@
-//! The watch workload, on simulated threads.
+//! The `watch` workload.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use labrys_workloads::watch::{WatchOp, delivered};
 
 use crate::support::{count, run_on_map};
 
-/// The number of the last change of each poll that has delivered any, with its key.
+/// Returns the key and the last offset of each non-empty poll.
 fn last_delivered(simulated: &Simulated) -> Vec<(Option<Value>, i64)> {
     let polls = simulated.events.iter().filter(|event| event.kind == EventKind::Ok && &*event.f == "poll");
     let last = |event: &Event| {
@@ -20,15 +20,15 @@ fn last_delivered(simulated: &Simulated) -> Vec<(Option<Value>, i64)> {
 }
 
 #[test]
-fn every_watch_resumes_behind_a_change_that_was_delivered() {
+fn every_watch_resumes_after_a_delivered_change() {
     let (simulated, _) = run_on_map("watch");
     let delivered: BTreeSet<(Option<Value>, i64)> = last_delivered(&simulated).into_iter().collect();
     let (mut from_the_first, mut resumed) = (0, 0);
     for event in simulated.invocations().filter(|event| &*event.f == "poll") {
         match event.value.as_sequence() {
             None => from_the_first += 1,
-            Some(place) => {
-                let known = place[0].as_int().expect("a number");
+            Some(cursor) => {
+                let known = cursor[0].as_int().expect("a number");
                 assert!(delivered.contains(&(event.key.clone(), known - 1)), "{event:?}");
                 resumed += 1;
             }
@@ -39,13 +39,13 @@ fn every_watch_resumes_behind_a_change_that_was_delivered() {
 }
 
 #[test]
-fn in_the_end_each_key_is_watched_to_its_last_change() {
+fn the_final_phase_watches_each_key_to_its_last_change() {
     let (main, last) = run_on_map("watch");
     let keys: BTreeSet<Option<Value>> = main.invocations().map(|event| event.key.clone()).collect();
     assert_eq!(last.invocations().count(), keys.len());
     let mut resumed = 0;
     for invocation in last.invocations() {
-        let known = invocation.value.as_sequence().map_or(0, |place| place[0].as_int().expect("a number"));
+        let known = invocation.value.as_sequence().map_or(0, |cursor| cursor[0].as_int().expect("a number"));
         let is_answer = |event: &&Event| event.kind == EventKind::Ok && event.key == invocation.key;
         let answer = last.events.iter().find(is_answer).expect("an answer");
         let rest = answer.value.as_sequence().expect("changes").len();
@@ -57,12 +57,12 @@ fn in_the_end_each_key_is_watched_to_its_last_change() {
 }
 
 #[test]
-fn a_poll_says_what_is_known_and_its_answer_goes_on_from_there() {
+fn poll_results_are_numbered_from_the_cursor() {
     let poll = |value| WatchOp::parse(&Op::new("poll", value));
     let position = Value::from("here");
-    let place = Value::vector(vec![Value::Int(2), position.clone()]);
+    let cursor = Value::vector(vec![Value::Int(2), position.clone()]);
     assert_eq!(poll(Value::Nil), Some(WatchOp::Poll { known: 0, position: Value::Nil }));
-    assert_eq!(poll(place), Some(WatchOp::Poll { known: 2, position: position.clone() }));
+    assert_eq!(poll(cursor), Some(WatchOp::Poll { known: 2, position: position.clone() }));
     assert_eq!(poll(Value::Int(2)), None);
     let changes = [(Value::from("a"), Value::Nil), (Value::from("b"), position)];
     assert_eq!(delivered(2, changes).to_string(), "[[2 \"a\" nil] [3 \"b\" \"here\"]]");

@@ -1,4 +1,4 @@
-//! The workload of rows, on simulated threads.
+//! The `write-skew` workload.
 
 use labrys_history::EventKind;
 use labrys_seed::Seed;
@@ -17,7 +17,7 @@ fn two_to_four_clients_insert_a_row_under_each_key_and_one_of_them_succeeds() {
         .run(build("write-skew", &options).generator);
     let keys = by_key(&simulated.events);
     assert!(keys.len() > 2_000, "{} keys", keys.len());
-    // The last ones are cut off by the time limit.
+    // The last keys are cut off by the time limit.
     for (key, events) in keys.iter().take(keys.len() - 4) {
         let of_kind = |kind| events.iter().filter(|event| event.kind == kind).count();
         assert!((2..=4).contains(&of_kind(EventKind::Invoke)), "key {key}: {events:?}");
