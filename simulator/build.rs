@@ -1,4 +1,4 @@
-//! Without this, Cargo does not notice a new scenario, which is only a file.
+//! Makes Cargo rebuild when a scenario file is added.
 
 fn main() {
     println!("cargo::rerun-if-changed=scenarios");

@@ -1,14 +1,14 @@
-//! [`NodeClock`]: a node's monotonic clock, which may run at a rate of its own.
+//! A node's monotonic clock, with drift.
 
-/// A node's monotonic clock. It never runs backwards, whatever becomes of it; that is all that "monotonic" promises.
+/// A node's monotonic clock. It can drift, freeze or jump forward, but never runs backwards.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeClock {
-    /// What it read when the world's time was `since_ns`.
+    /// The reading at simulated time `since_ns`.
     base_ns: u64,
     since_ns: u64,
-    /// What it read when the world's time began.
+    /// The reading at simulated time 0.
     first_ns: u64,
-    /// How many nanoseconds it gains in a thousand of the world's.
+    /// Nanoseconds that the clock advances per 1,000 simulated nanoseconds.
     rate_permille: u64,
 }
 
@@ -23,13 +23,13 @@ impl NodeClock {
         self.base_ns.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
     }
 
-    /// How far it is ahead of a clock that was always right, in microseconds.
+    /// Returns how far the clock is ahead of a perfect one, in microseconds.
     pub fn offset_us(&self, world_ns: u64) -> i64 {
         let offset_ns = i128::from(self.now_ns(world_ns)) - i128::from(self.first_ns) - i128::from(world_ns);
         i64::try_from(offset_ns / 1_000).unwrap_or(i64::MAX)
     }
 
-    /// From now on it gains `percent` more than the world's time has; -100: it stands still.
+    /// Makes the clock run `percent` faster than simulated time from now on. -100 freezes it.
     pub fn drift(&mut self, world_ns: u64, percent: i32) {
         self.base_ns = self.now_ns(world_ns);
         self.since_ns = world_ns;
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_keeps_what_it_has_gained_and_never_runs_backwards() {
+    fn drift_accumulates_and_the_clock_never_runs_backwards() {
         let mut clock = NodeClock::starting_at(7_000_000);
         let now_ms = |clock: &NodeClock, world_ns| clock.now_ns(world_ns) / 1_000_000;
         assert_eq!(now_ms(&clock, 5_000_000), 12);
@@ -60,6 +60,6 @@ mod tests {
         assert_eq!(now_ms(&clock, 91_000_000), 1033);
         assert_eq!(clock.offset_us(91_000_000), 1_033_000 - 7_000 - 91_000);
         clock.drift(91_000_000, -200);
-        assert_eq!(now_ms(&clock, 99_000_000), 1033, "slower than standing still is standing still");
+        assert_eq!(now_ms(&clock, 99_000_000), 1033, "drift is clamped at -100%");
     }
 }

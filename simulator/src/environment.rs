@@ -1,4 +1,4 @@
-//! How long things take, and sizes and intervals of the store with which its rare code paths run.
+//! Random latencies, and randomized store settings that exercise rare code paths.
 
 use std::ops::RangeInclusive;
 
@@ -6,17 +6,16 @@ use labrys_harness::config::TestConfig;
 use labrys_store::server::ServerOptions;
 use rand::Rng as _;
 
-/// The shortest time after which the store forgets a client that writes nothing. Clocks do not jump ahead by so much while a request is repeated,
-/// and a run of thirty seconds is longer.
-const SHORTEST_SESSION_MS: u64 = 20_000;
+/// Minimum session TTL. Longer than any clock jump during a retry, but short enough for sessions to expire in a 30-second run.
+const MIN_SESSION_TTL_MS: u64 = 20_000;
 
-/// After so many entries, a store with a short log takes a snapshot.
+/// Range of the snapshot interval with a short log, in entries.
 const SHORT_LOG_ENTRIES: RangeInclusive<u64> = 20..=50;
 
-/// Snapshots that many nodes need are sent in parts of at least this size, or the cluster would not recover in its time.
+/// Minimum snapshot chunk size with a short log. Many nodes then need snapshots, and smaller chunks would make recovery time out.
 const SHORT_LOG_CHUNK_BYTES: u64 = 64 * 1024;
 
-/// A time between two bounds, in nanoseconds of `unit_ns`; rarely longer.
+/// Samples a duration within `bounds`, given in units of `unit_ns`. One sample in 100 is up to ten times the upper bound.
 pub(crate) fn duration_ns(bounds: (u64, u64), unit_ns: u64, rng: &mut labrys_seed::Rng) -> u64 {
     let (shortest, longest) =
         (bounds.0.saturating_mul(unit_ns), bounds.1.max(bounds.0).saturating_mul(unit_ns));
@@ -29,38 +28,35 @@ pub(crate) fn duration_ns(bounds: (u64, u64), unit_ns: u64, rng: &mut labrys_see
     rng.random_range(shortest..=longest)
 }
 
-/// What a run's seed makes of the sizes and intervals behind which the store's rare paths lie, in the manner of FoundationDB's
-/// randomised knobs (Zhou et al., SIGMOD 2021, section 4): tiny segments of the log, early snapshots, a short tail, small
-/// batches and chunks, sessions that end while the run lasts. Every value is one that an operator could choose; half of the runs keep
-/// the usual value of each.
-///
-/// Compiled into the simulator only: the store has nothing of it.
-pub(crate) fn disturb(options: &mut ServerOptions, config: &TestConfig) {
+/// Randomizes the store's sizes and intervals to reach rare code paths, like FoundationDB's randomized knobs (Zhou et al., SIGMOD
+/// 2021, section 4): tiny log segments, early snapshots, few retained entries, small batches and chunks, and sessions that expire
+/// during the run. Every value is one that an operator could set, and each setting keeps its default in half of the runs.
+pub(crate) fn randomize_store(options: &mut ServerOptions, config: &TestConfig) {
     let mut rng = config.seed.fork("tuning").rng();
-    let mut rarely = |usual: u64, unusual: (u64, u64)| {
+    let mut vary = |usual: u64, unusual: (u64, u64)| {
         let value = rng.random_range(unusual.0..=unusual.1);
         if rng.random() { value } else { usual }
     };
-    options.segment_bytes = rarely(options.segment_bytes, (256, 16_384));
-    options.snapshots.entries = rarely(options.snapshots.entries, (5, 300));
+    options.segment_bytes = vary(options.segment_bytes, (256, 16_384));
+    options.snapshots.entries = vary(options.snapshots.entries, (5, 300));
     let raft = &mut options.raft;
-    raft.kept_entries = rarely(raft.kept_entries, (0, 50));
-    // In smaller ones, a snapshot of some 100 KB takes longer than the cluster is given to recover.
-    raft.snapshot_chunk_bytes = rarely(raft.snapshot_chunk_bytes, (1_024, 4_096));
-    let mut rarely_few =
-        |usual: usize, unusual| usize::try_from(rarely(usual as u64, unusual)).unwrap_or(usual);
-    raft.max_batch_entries = rarely_few(raft.max_batch_entries, (1, 8));
-    raft.max_inflight_batches = rarely_few(raft.max_inflight_batches, (1, 3));
-    raft.max_pending = rarely_few(raft.max_pending, (3, 20));
-    // The store counts on no request being repeated for so long, or being so late because a process was paused.
+    raft.kept_entries = vary(raft.kept_entries, (0, 50));
+    // With smaller chunks, a 100 KB snapshot would take longer than the recovery timeout.
+    raft.snapshot_chunk_bytes = vary(raft.snapshot_chunk_bytes, (1_024, 4_096));
+    let mut vary_usize =
+        |usual: usize, unusual| usize::try_from(vary(usual as u64, unusual)).unwrap_or(usual);
+    raft.max_batch_entries = vary_usize(raft.max_batch_entries, (1, 8));
+    raft.max_inflight_batches = vary_usize(raft.max_inflight_batches, (1, 3));
+    raft.max_pending = vary_usize(raft.max_pending, (3, 20));
+    // The store assumes that no request is retried, or delayed by a pause, for longer than the session TTL.
     let late = config.operation_timeout.saturating_add(config.nemesis_interval.saturating_mul(2));
-    let shortest_ms = u64::try_from(late.as_millis()).unwrap_or(u64::MAX).max(SHORTEST_SESSION_MS);
+    let shortest_ms = u64::try_from(late.as_millis()).unwrap_or(u64::MAX).max(MIN_SESSION_TTL_MS);
     let sessions = &mut options.machine.sessions;
-    sessions.ttl_ms = rarely(sessions.ttl_ms, (shortest_ms, shortest_ms.saturating_mul(2)));
+    sessions.ttl_ms = vary(sessions.ttl_ms, (shortest_ms, shortest_ms.saturating_mul(2)));
     sessions.first_write_ms = sessions.first_write_ms.min(sessions.ttl_ms.max(shortest_ms));
 }
 
-/// Takes snapshots often, and keeps no entry that one contains. Comes after [`disturb`], and has a random stream of its own.
+/// Takes frequent snapshots and retains no entries behind them. Applied after [`randomize_store`], with its own random stream.
 pub(crate) fn shorten_log(options: &mut ServerOptions, config: &TestConfig) {
     options.snapshots.entries = config.seed.fork("short-log").rng().random_range(SHORT_LOG_ENTRIES);
     options.raft.kept_entries = 0;

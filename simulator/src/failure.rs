@@ -1,5 +1,4 @@
-//! [`Failure`]: in which way a run failed, simulated or not. Two runs fail in the same way if they violate the same property of an oracle,
-//! or if the same checker reports a violation.
+//! How a run failed, simulated or real. Two runs fail in the same way if they violate the same oracle property or checker.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,18 +13,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::oracles::Property;
 
-/// What a run violates.
+/// A violated property or checker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// The oracle's property or the checker: `leader-completeness`, `linearizable`.
+    /// Name of the oracle property or checker, e.g. `leader-completeness` or `linearizable`.
     pub of: String,
-    /// What it says.
+    /// Description of the violation.
     pub what: String,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // What an oracle says begins with its name.
+        // Oracle messages already start with the property's name.
         match self.what.strip_prefix(self.of.as_str()) {
             Some(_) => formatter.write_str(&self.what),
             None => write!(formatter, "{}: {}", self.of, self.what),
@@ -40,8 +39,8 @@ impl From<&CheckVerdict> for Failure {
 }
 
 impl Failure {
-    /// All that a run violates, each property and checker once: first properties, in the order in which the oracles saw them violated, then
-    /// what checkers report. Empty if the run is valid or unknown.
+    /// Returns one failure per violated property or checker: properties first, in order of detection, then checkers. Empty if the
+    /// run is valid or unknown.
     pub fn all(verdict: &Verdict) -> Vec<Failure> {
         let mut seen = BTreeSet::new();
         let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
@@ -51,8 +50,8 @@ impl Failure {
         properties.into_iter().chain(checkers).map(Failure::from).collect()
     }
 
-    /// The names of all that may report a violation, each once: the oracles' properties, in the order of their table, then the checkers of
-    /// all workloads, and those of every run.
+    /// Returns every name that a failure can have, without duplicates: the oracle properties, then the workloads' checkers, then
+    /// the checkers that apply to every run.
     pub fn names() -> Vec<String> {
         let of_every_run = CheckConfig::default()
             .with_run_checkers(true)
@@ -69,7 +68,7 @@ impl Failure {
         names
     }
 
-    /// The violation of this property, or the one that this checker reports; without a name, the first of all.
+    /// Returns the failure of the property or checker `name`, or the first failure if no name is given.
     pub fn first_of(verdict: &Verdict, name: Option<&str>) -> Option<Failure> {
         Failure::all(verdict).into_iter().find(|failure| name.is_none_or(|name| failure.of == name))
     }
@@ -84,7 +83,7 @@ mod tests {
     use crate::shrink::simulate;
 
     #[test]
-    fn every_checker_has_a_name_of_its_own() {
+    fn names_are_complete_and_unique() {
         let names = Failure::names();
         for workload in ["lease", "list-append", "bank"] {
             let toml = format!(

@@ -1,7 +1,7 @@
-//! [`Nemesis`]: applies and undoes the faults of a schedule to the simulated world, with the records and the evidence that the real
-//! nemesis gives.
+//! The simulated nemesis. Applies and undoes scheduled faults, and records the same events and evidence as the real one.
 //!
-//! A fault that ends or stops a process is injected either at once or, as often, in the middle of the process's next step.
+//! A fault that kills or pauses a process is injected either immediately or, with equal probability, in the middle of its next
+//! step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,22 +25,22 @@ use crate::world::{Event, ProcessFault, World};
 #[derive(Debug)]
 pub(crate) struct Nemesis {
     planned: BTreeMap<u64, Scheduled>,
-    /// What the cluster is doing, if there is a fault that waits for something.
+    /// Cluster state for fault triggers. `None` if no fault has a trigger.
     signals: Option<Arc<Mutex<ClusterSignals>>>,
     resolver: Resolver,
     active: BTreeMap<u64, InjectedFault>,
-    /// What is over, in the order in which it ended.
+    /// Faults that have been undone, in that order.
     finished: Vec<InjectedFault>,
-    /// What has gone wrong on disks, by fault and node.
+    /// Disk corruptions, by fault and node.
     corrupted: BTreeMap<(u64, usize), Corrupted>,
-    under_way: Option<(u64, Action, Op)>,
+    in_flight: Option<(u64, Action, Op)>,
 }
 
-/// The longest time until a fault is injected, and until the nemesis knows it.
-const INJECTED_WITHIN_NS: u64 = 5_000_000;
-const KNOWS_AFTER_NS: u64 = 6_000_000;
+/// Maximum delay until a fault is injected, and the delay until its nemesis operation completes.
+const MAX_INJECTION_DELAY_NS: u64 = 5_000_000;
+const COMPLETION_DELAY_NS: u64 = 6_000_000;
 
-/// The unit in which files go wrong.
+/// Granularity of file corruption.
 const CHUNK_BYTES: usize = 64;
 
 impl Nemesis {
@@ -52,16 +52,16 @@ impl Nemesis {
             active: BTreeMap::new(),
             finished: Vec::new(),
             corrupted: BTreeMap::new(),
-            under_way: None,
+            in_flight: None,
         }
     }
 
-    /// Everything that was applied: what is over in the order in which it ended, then what was not undone when the run ended.
+    /// Returns all injected faults: those that were undone, in that order, then those still active.
     pub fn into_injected(self) -> Vec<InjectedFault> {
         self.finished.into_iter().chain(self.active.into_values()).collect()
     }
 
-    /// What faults can wait for, as the world last told it.
+    /// Returns a handle to the latest cluster state that fault triggers wait on.
     pub fn signals(&self) -> Signals {
         let shared = self.signals.clone();
         let now =
@@ -75,9 +75,9 @@ impl Nemesis {
         }
     }
 
-    /// The same for all active faults that are meant.
-    pub fn note_all(&mut self, node: &str, effect: &Effect, is_meant: impl Fn(&Fault<Nodes>) -> bool) {
-        for fault in self.active.values_mut().filter(|fault| is_meant(&fault.resolved)) {
+    /// Adds evidence to every active fault that matches `applies_to`.
+    pub fn note_all(&mut self, node: &str, effect: &Effect, applies_to: impl Fn(&Fault<Nodes>) -> bool) {
+        for fault in self.active.values_mut().filter(|fault| applies_to(&fault.resolved)) {
             fault.evidence.extend([Observation { node: node.to_owned(), effect: effect.clone() }]);
         }
     }
@@ -89,7 +89,7 @@ impl Nemesis {
         })
     }
 
-    /// A node has another disk, on which nothing is corrupted.
+    /// Forgets the corruptions of a node whose disk was replaced.
     pub fn disk_emptied(&mut self, node: usize) {
         self.corrupted.retain(|(_, other), _| *other != node);
     }
@@ -111,14 +111,14 @@ impl Nemesis {
         }
     }
 
-    /// A process ended by itself; `is_fault`: as a fault wanted.
+    /// Records that a process exited by itself. `is_fault` is true if an injected disk fault caused it.
     pub fn note_exit(&mut self, node: usize, is_fault: bool) {
         let name = format!("n{}", node + 1);
-        let is_meant = |fault: &Fault<Nodes>| match fault {
+        let applies_to = |fault: &Fault<Nodes>| match fault {
             Fault::Disk { target, .. } => is_fault && target.contains(&name),
             _ => false,
         };
-        self.note_all(&name, &Effect::DiskAffected { operations: 1 }, is_meant);
+        self.note_all(&name, &Effect::DiskAffected { operations: 1 }, applies_to);
     }
 }
 
@@ -141,19 +141,19 @@ impl World {
         let draft = Draft::new(Actor::nemesis(), EventKind::Info, op.f.clone(), op.value.clone());
         self.record(draft);
         let Some((id, action)) = step_of(&op.value) else {
-            unreachable!("the nemesis thread gets steps of a plan only: {}", op.value)
+            unreachable!("the nemesis thread runs only planned steps: {}", op.value)
         };
         match action {
             Action::Apply => self.apply(id),
             Action::Undo => self.undo(id),
         }
-        self.nemesis.under_way = Some((id, action, op.clone()));
-        self.plan_in(KNOWS_AFTER_NS, Event::NemesisDone);
+        self.nemesis.in_flight = Some((id, action, op.clone()));
+        self.schedule_in(COMPLETION_DELAY_NS, Event::NemesisDone);
     }
 
-    /// The nemesis knows what became of what it was asked.
+    /// Completes the nemesis's in-flight operation.
     pub(crate) fn nemesis_done(&mut self) {
-        let Some((id, action, op)) = self.nemesis.under_way.take() else { return };
+        let Some((id, action, op)) = self.nemesis.in_flight.take() else { return };
         let event = self.record_done(id, action, &op);
         self.completed.push((Thread::Nemesis, event));
     }
@@ -215,7 +215,7 @@ impl World {
             }
             Fault::Membership { change, .. } => self.change_members(*change, &targets),
             Fault::Application { .. } | Fault::Resource { .. } | Fault::Restart { .. } => {
-                unreachable!("refused where the configuration is checked")
+                unreachable!("rejected by configuration validation")
             }
         }
     }
@@ -224,7 +224,7 @@ impl World {
         self.nodes.iter().position(|node| node.name == name)
     }
 
-    /// The clients come behind the nodes.
+    /// Maps a link to endpoint indices. The clients' index follows the nodes'.
     fn link_of(&self, link: &Link) -> Option<(usize, usize)> {
         let end = |name: &str| if name == CLIENTS { Some(self.nodes.len()) } else { self.position_of(name) };
         Some((end(&link.from)?, end(&link.to)?))
@@ -234,7 +234,7 @@ impl World {
         self.nodes.get(end).map_or_else(|| CLIENTS.to_owned(), |node| node.name.clone())
     }
 
-    /// Injects it at once, or in the next step.
+    /// Injects the fault on each node, either immediately or during its next step.
     fn inject_soon(&mut self, id: u64, nodes: &[usize], process_fault: ProcessFault) {
         for &node in nodes {
             if !self.nodes[node].is_running() || self.rng.random() {
@@ -242,12 +242,12 @@ impl World {
                 continue;
             }
             self.pending_faults.entry(node).or_default().push((id, process_fault));
-            let after_ns = self.rng.random_range(0..=INJECTED_WITHIN_NS);
-            self.plan_in(after_ns, Event::ProcessFault { fault: id, node });
+            let after_ns = self.rng.random_range(0..=MAX_INJECTION_DELAY_NS);
+            self.schedule_in(after_ns, Event::ProcessFault { fault: id, node });
         }
     }
 
-    /// No better moment has come.
+    /// Injects a pending fault whose node has not taken a suitable step in time.
     pub(crate) fn inject_now(&mut self, id: u64, node: usize) {
         let Some(waiting) = self.pending_faults.get_mut(&node) else { return };
         let Some(position) = waiting.iter().position(|(fault, _)| *fault == id) else { return };
@@ -258,8 +258,10 @@ impl World {
     pub(crate) fn inject(&mut self, id: u64, node: usize, process_fault: ProcessFault) {
         let machine = &mut self.nodes[node];
         let name = machine.name.clone();
-        let process =
-            ProcessIdentity { pid: i32::try_from(node + 1).unwrap_or(i32::MAX), start_ticks: machine.lives };
+        let process = ProcessIdentity {
+            pid: i32::try_from(node + 1).unwrap_or(i32::MAX),
+            start_ticks: machine.incarnation,
+        };
         let is_alive = machine.process.is_some();
         let effect = match process_fault {
             _ if !is_alive => Effect::NoProcess,
@@ -270,7 +272,7 @@ impl World {
         match process_fault {
             ProcessFault::Pause => {
                 if is_alive {
-                    machine.stopped_by.insert(id);
+                    machine.paused_by.insert(id);
                 }
             }
             ProcessFault::Kill | ProcessFault::PowerCut => {
@@ -296,7 +298,7 @@ impl World {
         self.observe_clock(node);
     }
 
-    /// Between two changes a clock runs straight: to see it at each of them is to see all of it.
+    /// Records the clock's offset. It is linear between changes, so sampling at each change captures it fully.
     fn observe_clock(&mut self, node: usize) {
         let node = &self.nodes[node];
         let offset_us = node.clock.offset_us(self.now_ns);
@@ -313,7 +315,7 @@ impl World {
                 return machine.apply_disk_faults();
             }
             DiskFault::SyncFails => return machine.disk.fail_next_sync(FailureKind::InputOutput),
-            // Refused with the configuration.
+            // Rejected by configuration validation.
             DiskFault::ReadsFail | DiskFault::NextReadFails | DiskFault::NextWriteFails => return,
             DiskFault::FlipBit | DiskFault::Truncate | DiskFault::StaleChunk | DiskFault::SwapChunks => {
                 let Some(corrupted) = self.corrupt(node, fault) else { return };
@@ -329,7 +331,7 @@ impl World {
         self.nemesis.note(id, &name, Effect::DiskAffected { operations: 1 });
     }
 
-    /// Makes a part of a file go wrong, where that could be told from what a crash leaves; `None` if there was nothing that could.
+    /// Corrupts part of a file in a way that is distinguishable from a torn write. Returns `None` if no file qualifies.
     fn corrupt(&mut self, node: usize, fault: DiskFault) -> Option<Corrupted> {
         let unit = if fault == DiskFault::FlipBit { 1 } else { 2 * CHUNK_BYTES };
         let files = self.nodes[node].disk.settled_files();
@@ -348,7 +350,7 @@ impl World {
             let at = |chunk: usize| chunk * CHUNK_BYTES..(chunk + 1) * CHUNK_BYTES;
             match fault {
                 DiskFault::Truncate => bytes.truncate(one * CHUNK_BYTES),
-                // Files are only appended to: before it was written a chunk was nothing.
+                // Files are append-only, so a chunk's previous content is zeros.
                 DiskFault::StaleChunk => bytes[at(one)].fill(0),
                 _ => {
                     let (first, second) = (bytes[at(one)].to_vec(), bytes[at(other)].to_vec());
@@ -394,7 +396,7 @@ impl World {
         let now_ns = self.now_ns;
         let machine = &mut self.nodes[node];
         match resolved {
-            // Links are healed already; members come back by themselves; the others are not simulated.
+            // Links were healed above, the operator restores membership, and the rest are not simulated.
             Fault::Partition(_)
             | Fault::Network { .. }
             | Fault::Application { .. }
@@ -402,7 +404,7 @@ impl World {
             | Fault::Resource { .. }
             | Fault::Restart { .. } => {}
             Fault::Pause { .. } => {
-                if machine.stopped_by.remove(&id) && machine.stopped_by.is_empty() {
+                if machine.paused_by.remove(&id) && machine.paused_by.is_empty() {
                     self.resume(node);
                 }
             }
@@ -438,13 +440,13 @@ impl World {
     pub(crate) fn start_if_down(&mut self, node: usize) {
         let machine = &mut self.nodes[node];
         if machine.down_by.is_empty() && machine.process.is_none() {
-            // A machine that comes up again has no stopped process.
-            machine.stopped_by.clear();
+            // The new process is not paused.
+            machine.paused_by.clear();
             self.start(node);
         }
     }
 
-    /// Undoes whatever is applied, with its records, and starts what is down.
+    /// Undoes all active faults, records that in the history, and restarts the nodes that are down.
     pub(crate) fn heal(&mut self) {
         let still_applied = self.nemesis.active.values().filter_map(|fault| fault.planned.as_ref());
         let steps: Vec<(u64, Op)> =

@@ -1,5 +1,4 @@
-//! The interpreter of the simulated world: the same generators as on real machines, the store's own client logic, and the records
-//! that the real interpreter makes.
+//! The simulated interpreter. Runs the same generators and client logic as a real run, and records the same events.
 
 use labrys_harness::interpreter::completion;
 use labrys_history::{Draft, Event as Recorded, EventKind};
@@ -8,37 +7,37 @@ use labrys_store::client::logic::{
     Action, ClientLogic, ClientOptions, Event as ClientEvent, Reply, Request, RequestId,
 };
 use labrys_store::machine::SessionId;
-use labrys_systems::reference_store::{Execution, Next, Transactions, session_of};
+use labrys_systems::reference_store::{Execution, Next, TransactionMode, session_of};
 use labrys_workloads::Outcome;
 use labrys_workloads::generator::{Generator, Invocation, Peek, Thread};
 
 use crate::world::{Event, World};
 
-pub(crate) struct UnderWay {
+pub(crate) struct InFlight {
     execution: Execution,
     invocation: Recorded,
     process: u64,
     pub deadline_ms: u64,
 }
 
-/// A client thread of the run: the store's own client logic, and who it is at the moment.
+/// A simulated client thread, which runs the store's own client logic.
 pub(crate) struct ClientThread {
-    /// The position of the node that it prefers, modulo their count.
+    /// Index of the preferred node, modulo the node count.
     pub preferred: usize,
-    /// Which client it has, one after the other: one for each process.
+    /// Incremented for each new process, so that events for a retired one can be ignored.
     pub generation: u64,
     pub logic: Option<ClientLogic>,
-    pub under_way: Option<UnderWay>,
-    /// When the logic is to be woken next, as planned.
+    pub in_flight: Option<InFlight>,
+    /// Time of the next scheduled wake-up.
     wakes_ms: Option<u64>,
 }
 
 impl ClientThread {
     pub fn new(number: usize) -> ClientThread {
-        ClientThread { preferred: number, generation: 0, logic: None, under_way: None, wakes_ms: None }
+        ClientThread { preferred: number, generation: 0, logic: None, in_flight: None, wakes_ms: None }
     }
 
-    /// The client of `process`, which has a session of its own.
+    /// Returns the client logic of `process`, creating it with a new session if necessary.
     pub fn logic_of(
         &mut self,
         process: u64,
@@ -53,7 +52,7 @@ impl ClientThread {
         })
     }
 
-    /// The process is retired: the next operation gets a new client.
+    /// Retires the process. The next operation gets a new client.
     fn retire(&mut self) {
         self.generation += 1;
         self.logic = None;
@@ -61,18 +60,18 @@ impl ClientThread {
     }
 }
 
-/// What a generator has still to give.
+/// Whether a generator has more operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remaining {
-    Something,
-    /// Nothing, and no operation is in flight.
-    Nothing,
-    /// It waits for a completion, and no operation is in flight: a bug of the generator.
+    More,
+    /// Exhausted, with no operation in flight.
+    Exhausted,
+    /// Pending with no operation in flight, which is a bug in the generator.
     Stuck,
 }
 
 impl World {
-    /// Tells the generator what has been completed, and takes from it whatever is due.
+    /// Delivers completions to the generator, and invokes every operation that is due.
     pub(crate) fn pump(&mut self, generator: &mut dyn Generator) -> Remaining {
         loop {
             for (thread, event) in std::mem::take(&mut self.completed) {
@@ -90,14 +89,14 @@ impl World {
                     let at_ns = at_ns + self.origin_ns;
                     if self.scheduled_ns.is_none_or(|scheduled_ns| at_ns < scheduled_ns) {
                         self.scheduled_ns = Some(at_ns);
-                        self.agenda.plan(at_ns, Event::Schedule);
+                        self.event_queue.push(at_ns, Event::Schedule);
                     }
-                    return Remaining::Something;
+                    return Remaining::More;
                 }
                 Peek::Pending if self.threads.is_idle() => return Remaining::Stuck,
-                Peek::Pending => return Remaining::Something,
-                Peek::Exhausted if self.threads.is_idle() => return Remaining::Nothing,
-                Peek::Exhausted => return Remaining::Something,
+                Peek::Pending => return Remaining::More,
+                Peek::Exhausted if self.threads.is_idle() => return Remaining::Exhausted,
+                Peek::Exhausted => return Remaining::More,
             }
         }
     }
@@ -109,25 +108,25 @@ impl World {
         let number = process.number().unwrap_or_default();
         let draft = Draft::new(process, EventKind::Invoke, op.f.clone(), op.value.clone());
         let invocation = self.record(draft.with_key(op.key.clone()));
-        let transactions = Transactions::of_client(number, &self.config.consistency);
+        let transactions = TransactionMode::for_client(number, &self.config.consistency);
         let (execution, next) = Execution::begin(op, transactions);
         let timeout_ms = u64::try_from(self.config.operation_timeout.as_millis()).unwrap_or(u64::MAX);
         let deadline_ms = self.now_ms().saturating_add(timeout_ms);
-        let under_way = UnderWay { execution, invocation, process: number, deadline_ms };
-        self.clients[client].under_way = Some(under_way);
-        self.go_on_with(client, next);
+        let in_flight = InFlight { execution, invocation, process: number, deadline_ms };
+        self.clients[client].in_flight = Some(in_flight);
+        self.continue_operation(client, next);
     }
 
-    fn go_on_with(&mut self, client: usize, next: Next) {
+    fn continue_operation(&mut self, client: usize, next: Next) {
         match next {
-            Next::End(outcome) => self.complete(client, outcome),
-            Next::Ask(request) => self.begin_request(client, request),
+            Next::Done(outcome) => self.complete(client, outcome),
+            Next::Send(request) => self.begin_request(client, request),
             Next::Watch(watching) => self.begin_watch(client, watching),
         }
     }
 
     fn begin_request(&mut self, client: usize, request: Request) {
-        let Some(UnderWay { process, deadline_ms, .. }) = &self.clients[client].under_way else { return };
+        let Some(InFlight { process, deadline_ms, .. }) = &self.clients[client].in_flight else { return };
         let (process, deadline_ms) = (*process, *deadline_ms);
         let (now_ms, seed) = (self.now_ms(), self.config.seed.fork("workload"));
         let logic = self.clients[client].logic_of(process, &self.addresses, &self.client_options, seed);
@@ -136,7 +135,7 @@ impl World {
         self.act(client, actions);
     }
 
-    pub(crate) fn client_wakes(&mut self, client: usize, generation: u64) {
+    pub(crate) fn on_client_wake(&mut self, client: usize, generation: u64) {
         let thread = &mut self.clients[client];
         if thread.generation != generation {
             return;
@@ -145,7 +144,7 @@ impl World {
         self.notify(client, ClientEvent::Tick);
     }
 
-    pub(crate) fn replied(&mut self, client: usize, generation: u64, request: RequestId, reply: Reply) {
+    pub(crate) fn on_reply(&mut self, client: usize, generation: u64, request: RequestId, reply: Reply) {
         if self.clients[client].generation == generation {
             self.notify(client, ClientEvent::Answer { request, reply });
         }
@@ -164,20 +163,20 @@ impl World {
         for action in actions {
             match action {
                 Action::Send(attempt) => self.ask(client, attempt),
-                // What comes on it is of no interest: the logic knows its requests by their numbers.
+                // Nothing to cancel: the logic ignores late replies by request ID.
                 Action::Abandon { .. } => {}
                 Action::Complete(result) => {
-                    if let Some(under_way) = &mut self.clients[client].under_way {
-                        let next = under_way.execution.answered(result);
-                        self.go_on_with(client, next);
+                    if let Some(in_flight) = &mut self.clients[client].in_flight {
+                        let next = in_flight.execution.on_reply(result);
+                        self.continue_operation(client, next);
                     }
                 }
             }
         }
-        self.plan_client_wake(client);
+        self.schedule_client_wake(client);
     }
 
-    pub(crate) fn plan_client_wake(&mut self, client: usize) {
+    pub(crate) fn schedule_client_wake(&mut self, client: usize) {
         let now_ms = self.now_ms();
         let thread = &mut self.clients[client];
         let Some(wakes_ms) = thread.logic.as_ref().and_then(|logic| logic.wake_at_ms()) else { return };
@@ -186,13 +185,13 @@ impl World {
         }
         thread.wakes_ms = Some(wakes_ms);
         let generation = thread.generation;
-        // Time passes between two looks, or a client that waits for a moment within this millisecond would look for ever.
+        // Always advance time, or a client with a deadline in the current millisecond would spin forever.
         let at_ns = wakes_ms.max(now_ms) * 1_000_000;
-        self.agenda.plan(at_ns.max(self.now_ns + 1_000), Event::ClientWake { client, generation });
+        self.event_queue.push(at_ns.max(self.now_ns + 1_000), Event::ClientWake { client, generation });
     }
 
     pub(crate) fn complete(&mut self, client: usize, outcome: Outcome) {
-        let Some(UnderWay { invocation, .. }) = self.clients[client].under_way.take() else { return };
+        let Some(InFlight { invocation, .. }) = self.clients[client].in_flight.take() else { return };
         if matches!(outcome, Outcome::Info { .. }) {
             self.clients[client].retire();
         }

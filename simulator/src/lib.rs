@@ -1,27 +1,26 @@
-//! The same store, workloads, generators, schedules of faults and checkers as on real machines, with network, disks and clocks
-//! simulated in one thread, from one seed. A run is a function of its [`TestConfig`](labrys_harness::config::TestConfig): the same
-//! history, byte for byte, on any machine.
+//! Deterministic simulation of the reference store. Network, disks and clocks are simulated in one thread from one seed, so a run
+//! is a function of its [`TestConfig`](labrys_harness::config::TestConfig): it produces a byte-identical history on any machine.
 //!
-//! - `run`: the phases of a run, and what comes of it;
-//! - `world`: time, machines, links and clients; `agenda`: what will happen;
-//! - `node`: a machine and the process on it; `clock`, `network`, `environment`: what it stands on;
-//! - `interpreter`, `watches`: generators and the store's client logic;
-//! - `faults`: the nemesis; `members`: changes of the cluster's members;
-//! - [`scenario`]: exact steps in the place of generators and faults;
-//! - [`explore`]: every order in which things can happen to a tiny cluster, instead of one;
-//! - [`oracles`]: what must hold at every step;
-//! - [`failure`]: in which way a run failed; [`mod@shrink`]: a smaller run that fails in the same way; [`defects`]: what exposes each of the
-//!   store's defects;
-//! - `liveness`: what must make progress once all faults are undone;
-//! - [`trace`]: what passed between the nodes, for a picture.
+//! Nothing is reimplemented. The replica, the log, the snapshot files, the client logic, the generators, fault targeting and the
+//! checkers are those of real runs.
 //!
-//! What it is not: a second implementation of anything. The replica, the log, the snapshot files, the client's logic, the
-//! generators, the resolution of targets and the checkers are those that real runs use.
+//! - `run`: the phases of a run, and its result.
+//! - `world`: the event loop. `event_queue` orders its events.
+//! - `node`: a machine and its process. `clock`, `network` and `environment` model its surroundings.
+//! - `interpreter`, `watches`: generators and clients.
+//! - `faults`: the nemesis. `members`: membership changes.
+//! - [`scenario`]: scripted runs, without generators or random faults.
+//! - [`explore`]: exhaustive model checking of a tiny cluster.
+//! - [`oracles`]: safety invariants, checked at every step.
+//! - `liveness`: progress checks after all faults are undone.
+//! - [`failure`]: how a run failed. [`mod@shrink`] minimizes a failing run. [`defects`] has the campaign that exposes each
+//!   defect.
+//! - [`trace`]: the messages between nodes, for diagrams.
 
-mod agenda;
 mod clock;
 pub mod defects;
 mod environment;
+mod event_queue;
 pub mod explore;
 pub mod failure;
 mod faults;

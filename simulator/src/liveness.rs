@@ -1,5 +1,5 @@
-//! Liveness checks, after all faults are undone: safety always, liveness once the network is good (Dwork, Lynch and Stockmeyer,
-//! J. ACM 1988). A store that does not pass one is *unavailable*.
+//! Liveness checks, run after all faults are undone. Safety must always hold, but liveness only once the network is stable
+//! (Dwork, Lynch and Stockmeyer, J. ACM 1988). A store that fails one is *unavailable*.
 
 use std::cell::Cell;
 
@@ -15,17 +15,17 @@ use crate::interpreter::ClientThread;
 use crate::run::{Ended, wait};
 use crate::world::World;
 
-/// How many election timeouts there are for some progress.
-const PATIENT_ELECTION_TIMEOUTS: u64 = 40;
-/// The fault of a liveness check, among the faults of the schedule.
+/// Deadline for progress, in election timeouts.
+const DEADLINE_ELECTION_TIMEOUTS: u64 = 40;
+/// Fault ID reserved for liveness checks.
 const LIVENESS_FAULT: u64 = u64::MAX;
 const SECOND_NS: u64 = 1_000_000_000;
 
-fn patience_ns(world: &World) -> u64 {
-    PATIENT_ELECTION_TIMEOUTS * world.election_timeout_ns() + 5 * SECOND_NS
+fn timeout_ns(world: &World) -> u64 {
+    DEADLINE_ELECTION_TIMEOUTS * world.election_timeout_ns() + 5 * SECOND_NS
 }
 
-/// Only a random majority stays alive. One write of a client of its own must come through.
+/// Kills all but a random majority, and checks that a probe write still succeeds.
 pub(crate) fn core_makes_progress(world: &mut World) -> Result<(), Ended> {
     let count = world.nodes.len();
     let mut order: Vec<usize> = (0..count).collect();
@@ -42,9 +42,9 @@ pub(crate) fn core_makes_progress(world: &mut World) -> Result<(), Ended> {
         "core",
         Value::Vector(names.iter().map(|name| Value::from(name.as_str())).collect()),
     ));
-    let complaint = format!("{} alone make no progress", names.join(" "));
+    let message = format!("the majority {} makes no progress", names.join(" "));
     world.begin_probe();
-    wait(world, patience_ns(world), &complaint, World::probe_is_done)?;
+    wait(world, timeout_ns(world), &message, World::probe_is_done)?;
     for node in others {
         world.nodes[*node].down_by.remove(&LIVENESS_FAULT);
         world.start(*node);
@@ -52,30 +52,30 @@ pub(crate) fn core_makes_progress(world: &mut World) -> Result<(), Ended> {
     Ok(())
 }
 
-/// After changes of the members, all nodes have a vote again.
-pub(crate) fn members_come_back(world: &mut World, recovery_ns: u64) -> Result<(), Ended> {
+/// Waits until all nodes are voters again after membership faults.
+pub(crate) fn wait_for_full_membership(world: &mut World, recovery_ns: u64) -> Result<(), Ended> {
     if !world.operator.is_active {
         return Ok(());
     }
     // A new member receives the whole log, perhaps one entry at a time.
-    wait(world, recovery_ns.saturating_mul(4), "the members do not come back", World::has_all_members)
+    wait(world, recovery_ns.saturating_mul(4), "the membership is not restored", World::has_all_members)
 }
 
-/// The others remove a node from the members. That lasts until `removed` of the operator is cleared.
+/// Removes `node` from the cluster until [`Operator::removed`](crate::members::Operator::removed) is cleared.
 fn remove(world: &mut World, node: usize) -> Result<(), Ended> {
     let (id, name) = (world.nodes[node].id(), world.nodes[node].name.clone());
     world.operator.removed = Some(node);
     world.change_members(MembershipChange::Remove, &[node]);
     let is_removed = |world: &World| world.certain_membership().is_some_and(|members| !members.contains(id));
-    wait(world, patience_ns(world), &format!("the others do not remove {name}"), is_removed)
+    wait(world, timeout_ns(world), &format!("the cluster does not remove {name}"), is_removed)
 }
 
-/// One leader leads for some time.
-fn keeps_a_leader(world: &mut World, complaint: &str) -> Result<(), Ended> {
+/// Checks that one leader stays in place for several election timeouts.
+fn keeps_a_leader(world: &mut World, message: &str) -> Result<(), Ended> {
     let stable_ns = u64::from(InboundCut::STABLE_FAILOVER_TIMES) * world.election_timeout_ns();
     let newest_leader = |world: &World| world.leading().first().copied();
     let (since_ns, seen) = (Cell::new(world.now_ns), Cell::new(newest_leader(world)));
-    wait(world, patience_ns(world), complaint, |world| {
+    wait(world, timeout_ns(world), message, |world| {
         let leader = newest_leader(world);
         if leader.is_none() || leader != seen.replace(leader) {
             since_ns.set(world.now_ns);
@@ -84,13 +84,13 @@ fn keeps_a_leader(world: &mut World, complaint: &str) -> Result<(), Ended> {
     })
 }
 
-/// One node of a recovered cluster receives nothing any more, and can still send.
+/// Cuts all inbound traffic of one node in a recovered cluster, and checks that the cluster still makes progress.
 pub(crate) fn progress_with_inbound_cut(
     world: &mut World,
     inbound_cut: InboundCut,
     recovery_ns: u64,
 ) -> Result<(), Ended> {
-    wait(world, recovery_ns, "the cluster does not recover", World::is_whole)?;
+    wait(world, recovery_ns, "the cluster does not recover", World::has_converged)?;
     let Some(node) = world.first_of(inbound_cut) else { return Ok(()) };
     let name = world.nodes[node].name.clone();
     let others = (0..world.nodes.len()).filter(|other| *other != node);
@@ -99,16 +99,16 @@ pub(crate) fn progress_with_inbound_cut(
     if inbound_cut == InboundCut::Removed {
         remove(world, node)?;
     }
-    let complaint = inbound_cut.failure(&name);
+    let message = inbound_cut.failure(&name);
     if inbound_cut == InboundCut::Leader {
         world.begin_probe();
-        wait(world, patience_ns(world), &complaint, World::probe_is_done)?;
+        wait(world, timeout_ns(world), &message, World::probe_is_done)?;
     } else {
-        keeps_a_leader(world, &complaint)?;
+        keeps_a_leader(world, &message)?;
     }
     world.network.heal(LIVENESS_FAULT);
     world.operator.removed = None;
-    members_come_back(world, recovery_ns)
+    wait_for_full_membership(world, recovery_ns)
 }
 
 impl World {
@@ -122,7 +122,7 @@ impl World {
         }
     }
 
-    /// A client that is not in the history writes one key that is not in the workload.
+    /// Starts a probe write to a key outside the workload. It is not recorded in the history.
     fn begin_probe(&mut self) {
         let probe = self.clients.len();
         self.clients.push(ClientThread::new(probe));
@@ -136,7 +136,7 @@ impl World {
                 self.ask(probe, attempt);
             }
         }
-        self.plan_client_wake(probe);
+        self.schedule_client_wake(probe);
     }
 
     fn probe_is_done(&self) -> bool {

@@ -1,11 +1,11 @@
-//! Membership faults: an operator changes the members of the cluster until they are those that the active faults want.
+//! Membership faults. A simulated operator reconciles the cluster's membership with what the active faults ask for.
 //!
-//! Every few milliseconds, each node that considers itself the leader is asked for every change that it lacks, whatever became of earlier requests.
-//! So changes are lost, repeated and requested at the same time, also from leaders that were replaced, and a removed node is to come back under its
-//! old id. A correct store refuses what it must.
+//! Every few milliseconds, it asks every node that considers itself leader for every outstanding change, regardless of earlier
+//! requests. Changes are therefore lost, repeated, concurrent and sent to deposed leaders, and some try to re-add a removed node
+//! under its old ID. A correct store rejects the unsafe ones.
 //!
-//! Such a node then comes back as a new member on an empty disk. Only this could do harm, so it rests on what is certain: the configuration of a
-//! leader that a majority of its voters follow.
+//! A removed node then rejoins as a new member with an empty disk. This is the only step that could do harm, so it relies on a
+//! configuration that is certain: one committed by a leader that a majority of its voters follow.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -20,13 +20,13 @@ use rand::Rng as _;
 
 use crate::world::{Event, ID_STEP, World, address_of, position};
 
-const LOOK_AFTER_NS: RangeInclusive<u64> = 1_000_000..=20_000_000;
-/// Clients count their requests from 1, and the store counts its own from the other end.
+const POLL_INTERVAL_NS: RangeInclusive<u64> = 1_000_000..=20_000_000;
+/// Operator tokens start in the middle of the range: client tokens count up from 1, and the store's own count down from the top.
 const FIRST_TOKEN: u64 = 1 << 62;
 
-/// What a node is to the cluster. In order: the more, the greater.
+/// A node's membership status, ordered from least to most privileged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+enum MemberStatus {
     Out,
     Learner,
     Voter,
@@ -35,26 +35,26 @@ enum Standing {
 #[derive(Debug)]
 pub(crate) struct Operator {
     rng: Rng,
-    /// Whether there was a membership fault: the operator looks at the cluster from then on.
+    /// Whether the operator is polling the cluster. Set by the first membership fault.
     pub is_active: bool,
     /// The node that a liveness check removes.
     pub removed: Option<usize>,
-    /// Members that a fault replaces by new ones.
+    /// Members that a fault wants replaced.
     replaced: BTreeSet<NodeId>,
-    /// What each node was to the cluster when that was last certain.
-    standings: Vec<String>,
+    /// Each node's status in the last certain configuration.
+    statuses: Vec<String>,
     requests: u64,
 }
 
 impl Operator {
-    /// Of a cluster whose nodes have these ids, all with a vote.
+    /// Creates an operator for a cluster with these voters.
     pub fn new(ids: impl Iterator<Item = NodeId>, seed: Seed) -> Operator {
         Operator {
             rng: seed.rng(),
             is_active: false,
             removed: None,
             replaced: BTreeSet::new(),
-            standings: ids.map(|id| format!("voter {id}")).collect(),
+            statuses: ids.map(|id| format!("voter {id}")).collect(),
             requests: 0,
         }
     }
@@ -72,11 +72,11 @@ impl World {
         }
         if !self.operator.is_active {
             self.operator.is_active = true;
-            self.operate();
+            self.reconcile();
         }
     }
 
-    /// The first of these nodes is to lead; if it does already, any other one.
+    /// Asks the leader to transfer leadership to the first target, or to any other node if that is the leader itself.
     fn transfer_leadership(&mut self, targets: &[usize]) {
         let leader = self.leading().first().copied();
         let (Some((_, leader)), Some(target)) = (leader, targets.first().copied()) else { return };
@@ -87,7 +87,7 @@ impl World {
     pub(crate) fn request(&mut self, node: usize, request: ClientRequest) {
         self.operator.requests += 1;
         let token = Token(FIRST_TOKEN + self.operator.requests);
-        self.put_in(node, ReplicaInput::Request { token, request });
+        self.enqueue(node, ReplicaInput::Request { token, request });
     }
 
     pub(crate) fn answer_operator(&mut self, node: usize, reply: &Reply) {
@@ -100,8 +100,8 @@ impl World {
         self.nemesis.note_all(&to, &Effect::LeadershipMoved { from, to: to.clone() }, is_transfer);
     }
 
-    /// The operator looks at the cluster, and does what is missing.
-    pub(crate) fn operate(&mut self) {
+    /// Runs one reconciliation round and schedules the next.
+    pub(crate) fn reconcile(&mut self) {
         for (_, leader) in self.leading() {
             self.request_changes(leader);
         }
@@ -109,11 +109,11 @@ impl World {
             self.note_members(&membership);
             self.replace_former_members(&membership);
         }
-        let after_ns = self.operator.rng.random_range(LOOK_AFTER_NS);
-        self.plan_in(after_ns, Event::Operate);
+        let after_ns = self.operator.rng.random_range(POLL_INTERVAL_NS);
+        self.schedule_in(after_ns, Event::Reconcile);
     }
 
-    /// Asks a leader for every change that turns its members into those that are wanted.
+    /// Asks `leader` for every change between its configuration and the desired one.
     pub(crate) fn request_changes(&mut self, leader: usize) {
         let machine = &self.nodes[leader];
         let Some(process) = machine.process.as_ref().filter(|_| machine.is_running()) else { return };
@@ -122,31 +122,31 @@ impl World {
             return;
         }
         let (mut promote, mut remove, mut demote) = (Vec::new(), Vec::new(), Vec::new());
-        // A majority of all nodes keeps its vote.
-        let mut may_go = membership.voters.len().saturating_sub(self.nodes.len() / 2 + 1);
+        // Keep a majority of all nodes as voters.
+        let mut removable = membership.voters.len().saturating_sub(self.nodes.len() / 2 + 1);
         for id in membership.members() {
             let (node, has_vote) = (position(id), membership.is_voter(id));
             let is_present = self.nodes[node].id() == id;
-            let wanted = if is_present { self.wanted(node) } else { Standing::Out };
+            let wanted = if is_present { self.wanted(node) } else { MemberStatus::Out };
             let list = match wanted {
-                Standing::Out => &mut remove,
-                Standing::Learner if has_vote => &mut demote,
-                Standing::Voter if !has_vote => &mut promote,
-                Standing::Learner | Standing::Voter => continue,
+                MemberStatus::Out => &mut remove,
+                MemberStatus::Learner if has_vote => &mut demote,
+                MemberStatus::Voter if !has_vote => &mut promote,
+                MemberStatus::Learner | MemberStatus::Voter => continue,
             };
             if !has_vote {
                 list.push(id);
-            } else if may_go > 0 {
-                may_go -= 1;
+            } else if removable > 0 {
+                removable -= 1;
                 list.push(id);
             }
         }
         let ids = self.nodes.iter().map(|node| node.id()).enumerate();
         let newcomers =
-            ids.filter(|(node, id)| !membership.contains(*id) && self.wanted(*node) > Standing::Out);
+            ids.filter(|(node, id)| !membership.contains(*id) && self.wanted(*node) > MemberStatus::Out);
         let mut changes: Vec<Change> =
             newcomers.map(|(_, id)| Change::AddLearner { id, address: address_of(id) }).collect();
-        // Half of the time all at once, by way of a joint configuration. That is the only way to take a vote away.
+        // Half of the time, make all changes at once through a joint configuration. Demotions always need one.
         if self.operator.rng.random() {
             changes.extend(remove.drain(..).map(|id| Change::Remove { id }));
             changes.extend(promote.drain(..).map(|id| Change::Promote { id }));
@@ -159,21 +159,21 @@ impl World {
         }
     }
 
-    fn wanted(&self, node: usize) -> Standing {
+    fn wanted(&self, node: usize) -> MemberStatus {
         let machine = &self.nodes[node];
         let is_replaced = self.operator.replaced.contains(&machine.id());
         let by_faults = self.nemesis.membership_changes(&machine.name).map(|change| match change {
-            MembershipChange::Remove => Standing::Out,
-            MembershipChange::Replace if is_replaced => Standing::Out,
-            MembershipChange::Demote => Standing::Learner,
-            MembershipChange::Replace | MembershipChange::Transfer => Standing::Voter,
+            MembershipChange::Remove => MemberStatus::Out,
+            MembershipChange::Replace if is_replaced => MemberStatus::Out,
+            MembershipChange::Demote => MemberStatus::Learner,
+            MembershipChange::Replace | MembershipChange::Transfer => MemberStatus::Voter,
         });
-        let by_check = (self.operator.removed == Some(node)).then_some(Standing::Out);
-        by_faults.chain(by_check).min().unwrap_or(Standing::Voter)
+        let by_check = (self.operator.removed == Some(node)).then_some(MemberStatus::Out);
+        by_faults.chain(by_check).min().unwrap_or(MemberStatus::Voter)
     }
 
-    /// The members, if they are certain. A majority of the voters is in the term of the leader that has committed this configuration, so no
-    /// leader of a later term can have changed it.
+    /// Returns the current membership if it is certain: the leader has committed it and a majority of its voters are in that
+    /// leader's term, so no later leader can have changed it.
     pub(crate) fn certain_membership(&self) -> Option<Membership> {
         let (_, leader) = *self.leading().first()?;
         let replica = &self.nodes[leader].process.as_ref()?.replica;
@@ -188,18 +188,18 @@ impl World {
         is_certain.then(|| membership.clone())
     }
 
-    /// Whether all nodes have a vote and follow one leader.
+    /// Returns whether all nodes are voters and follow one leader.
     pub(crate) fn has_all_members(&self) -> bool {
         let has_all = |membership: Membership| {
             let mut ids = self.nodes.iter().map(|node| node.id());
             membership.members().len() == self.nodes.len() && ids.all(|id| membership.is_voter(id))
         };
-        self.is_whole() && self.certain_membership().is_some_and(has_all)
+        self.has_converged() && self.certain_membership().is_some_and(has_all)
     }
 
-    /// What became of the nodes is evidence for the faults that change it.
+    /// Records status changes as evidence for the membership faults that target those nodes.
     fn note_members(&mut self, membership: &Membership) {
-        for (node, before) in self.operator.standings.iter_mut().enumerate() {
+        for (node, before) in self.operator.statuses.iter_mut().enumerate() {
             let (id, name) = (self.nodes[node].id(), &self.nodes[node].name);
             let after = if membership.is_voter(id) {
                 format!("voter {id}")
@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    /// Nodes that were removed and are wanted again come back as new members on empty disks.
+    /// Brings removed nodes that are wanted again back as new members with empty disks.
     fn replace_former_members(&mut self, membership: &Membership) {
         for node in 0..self.nodes.len() {
             let id = self.nodes[node].id();
@@ -230,7 +230,7 @@ impl World {
                 continue;
             }
             self.operator.replaced.remove(&id);
-            if self.nodes[node].is_running() && self.wanted(node) > Standing::Out {
+            if self.nodes[node].is_running() && self.wanted(node) > MemberStatus::Out {
                 let next = (membership.last_id.0 / ID_STEP + 1) * ID_STEP + node as u64 + 1;
                 self.kill(node, None);
                 self.nodes[node].join_as(NodeId(next));

@@ -1,4 +1,4 @@
-//! [`Network`]: when messages arrive, if they do.
+//! The simulated network: decides whether and when each message arrives.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,9 @@ use crate::environment::duration_ns;
 
 #[derive(Clone, Debug)]
 enum Fault {
-    /// Nothing arrives over these links.
+    /// These links drop everything.
     Cut(BTreeSet<(usize, usize)>),
-    /// Messages from and to these nodes have the fault.
+    /// The fault applies to messages from and to these nodes.
     Nodes(BTreeSet<usize>, LinkFault),
 }
 
@@ -23,34 +23,34 @@ impl Fault {
     }
 }
 
-/// How many messages of each link, from sender to receiver.
+/// Message counts by (sender, receiver).
 pub type MessageCounts = BTreeMap<(usize, usize), u64>;
 
-/// The links between the nodes. A link keeps its messages in order, as a stream does, unless a fault says otherwise.
+/// The links between nodes. Each delivers in order, like a TCP stream, unless a fault reorders it.
 #[derive(Debug)]
 pub struct Network {
     rng: Rng,
     message_us: (u64, u64),
-    /// When the last message of each link arrives.
+    /// Arrival time of the latest message on each link.
     last_ns: BTreeMap<(usize, usize), u64>,
     faults: BTreeMap<u64, Fault>,
-    /// By fault and receiver: when the narrow line to it is free again.
-    lines_ns: BTreeMap<(u64, usize), u64>,
-    /// By fault: when it affected its first message, from where on a delay grows.
+    /// When each bandwidth-limited link is next idle, by fault and receiver.
+    idle_at_ns: BTreeMap<(u64, usize), u64>,
+    /// When each fault first affected a message. Growing delays ramp up from then.
     begun_ns: BTreeMap<u64, u64>,
-    /// How many messages each fault has hit, by sender and receiver.
+    /// Number of messages that each fault has affected.
     affected: BTreeMap<u64, MessageCounts>,
 }
 
 impl Network {
-    /// Without faults. A message takes as long as [`SimulationOptions`](labrys_harness::config::SimulationOptions) says.
+    /// Creates a healthy network. See [`SimulationOptions`](labrys_harness::config::SimulationOptions) for `message_us`.
     pub fn new(message_us: (u64, u64), rng: Rng) -> Network {
         Network {
             rng,
             message_us,
             last_ns: BTreeMap::new(),
             faults: BTreeMap::new(),
-            lines_ns: BTreeMap::new(),
+            idle_at_ns: BTreeMap::new(),
             begun_ns: BTreeMap::new(),
             affected: BTreeMap::new(),
         }
@@ -64,21 +64,21 @@ impl Network {
         self.faults.insert(id, Fault::Nodes(nodes, fault));
     }
 
-    /// Ends a fault: how many messages it hit.
+    /// Ends a fault and returns the number of messages that it affected.
     pub fn heal(&mut self, id: u64) -> MessageCounts {
         self.faults.remove(&id);
-        self.lines_ns.retain(|(fault, _), _| *fault != id);
+        self.idle_at_ns.retain(|(fault, _), _| *fault != id);
         self.begun_ns.remove(&id);
         self.affected.remove(&id).unwrap_or_default()
     }
 
-    /// The time from one machine to another when nothing is wrong.
+    /// Samples the latency of a healthy link.
     pub fn latency_ns(&mut self) -> u64 {
         duration_ns(self.message_us, 1_000, &mut self.rng)
     }
 
-    /// Whether what is sent over a link now is lost because a fault has cut it. For links of clients, over which nothing else befalls
-    /// what is sent.
+    /// Returns whether a partition drops a message on this link, and counts the drop. For client links, which suffer no other
+    /// faults.
     pub fn loses(&mut self, from: usize, to: usize) -> bool {
         let Network { faults, affected, .. } = self;
         let mut is_lost = false;
@@ -89,19 +89,19 @@ impl Network {
         is_lost
     }
 
-    /// When a message of so many bytes that is sent now arrives: never, once, or twice.
+    /// Returns the arrival times of a message sent now: none if it is lost, several if it is duplicated.
     pub fn deliver(&mut self, now_ns: u64, from: usize, to: usize, bytes: u64) -> Vec<u64> {
-        let mut way =
-            Way { arrives_ns: now_ns + self.latency_ns(), copies: 1, reordered: false, reset: false };
-        let Network { rng, faults, affected, lines_ns, begun_ns, .. } = self;
+        let mut delivery =
+            Delivery { arrives_ns: now_ns + self.latency_ns(), copies: 1, reordered: false, reset: false };
+        let Network { rng, faults, affected, idle_at_ns, begun_ns, .. } = self;
         for (id, fault) in faults.iter() {
             let is_affected = match fault {
-                Fault::Cut(links) => way.cut(links.contains(&(from, to))),
+                Fault::Cut(links) => delivery.cut(links.contains(&(from, to))),
                 Fault::Nodes(nodes, fault) if nodes.contains(&from) || nodes.contains(&to) => {
-                    let line_ns = lines_ns.entry((*id, to)).or_default();
+                    let line_ns = idle_at_ns.entry((*id, to)).or_default();
                     let passed_ms = (now_ns - *begun_ns.entry(*id).or_insert(now_ns)) / 1_000_000;
-                    way.degrade(*fault, passed_ms, rng)
-                        | way.narrow(fault.bandwidth_kbit, line_ns, now_ns, bytes)
+                    delivery.degrade(*fault, passed_ms, rng)
+                        | delivery.throttle(fault.bandwidth_kbit, line_ns, now_ns, bytes)
                 }
                 Fault::Nodes(..) => false,
             };
@@ -109,9 +109,9 @@ impl Network {
                 *affected.entry(*id).or_default().entry((from, to)).or_default() += 1;
             }
         }
-        let Way { mut arrives_ns, copies, reordered, reset } = way;
+        let Delivery { mut arrives_ns, copies, reordered, reset } = delivery;
         if reset {
-            // What is sent from now on belongs to another stream.
+            // Later messages use a new stream.
             self.last_ns.remove(&(from, to));
         }
         let last_ns = self.last_ns.entry((from, to)).or_default();
@@ -123,22 +123,22 @@ impl Network {
         (0..copies).map(|copy| arrives_ns + later_ns(copy)).collect()
     }
 
-    /// The streams from and to a node are gone: what is sent from now on belongs to new ones.
+    /// Resets the streams from and to `node`. Later messages are not ordered after earlier ones.
     pub fn reset(&mut self, node: usize) {
         self.last_ns.retain(|(from, to), _| *from != node && *to != node);
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Way {
+struct Delivery {
     arrives_ns: u64,
     copies: u32,
     reordered: bool,
-    /// Its stream ends.
+    /// Whether the stream is reset.
     reset: bool,
 }
 
-impl Way {
+impl Delivery {
     fn cut(&mut self, is_cut: bool) -> bool {
         if is_cut {
             self.copies = 0;
@@ -146,12 +146,12 @@ impl Way {
         is_cut
     }
 
-    /// Whether something happened to it, so long after the fault began.
+    /// Applies `fault`, which began `passed_ms` ago. Returns whether it affected the message.
     fn degrade(&mut self, fault: LinkFault, passed_ms: u64, rng: &mut Rng) -> bool {
         let mut happens = |permille: u16| permille > 0 && rng.random_range(0..1000) < permille;
         let (lost, duplicated) = (happens(fault.loss_permille), happens(fault.duplicate_permille));
         let late = happens(fault.reorder_permille);
-        // The receiver's kernel drops what is corrupted; a message that is answered by a reset does not arrive, either.
+        // The receiver's kernel drops corrupt packets, and a message answered by a reset is lost too.
         let (corrupted, reset) = (happens(fault.corrupt_permille), happens(fault.reset_permille));
         self.copies = if lost || corrupted || reset { 0 } else { self.copies * (1 + u32::from(duplicated)) };
         self.reset |= reset;
@@ -168,8 +168,8 @@ impl Way {
         lost || corrupted || reset || duplicated || late || delay_ns > 0
     }
 
-    /// Passes a line of so many bits a second that is free at `line_ns`, as the process of a real fault has it.
-    fn narrow(&mut self, bandwidth_kbit: u64, line_ns: &mut u64, now_ns: u64, bytes: u64) -> bool {
+    /// Queues the message on a bandwidth-limited link that is next idle at `line_ns`, as the real fault does.
+    fn throttle(&mut self, bandwidth_kbit: u64, line_ns: &mut u64, now_ns: u64, bytes: u64) -> bool {
         if bandwidth_kbit == 0 {
             return false;
         }
@@ -184,21 +184,22 @@ impl Way {
     }
 }
 
-/// About how many bytes a message has on a real line, with what carries it.
+/// Estimates the size of a message on the wire, including framing.
 pub fn size_bytes(message: &Message) -> u64 {
-    const REST: u64 = 200;
+    const OVERHEAD: u64 = 200;
     const PER_ENTRY: u64 = 24;
     let payload = |payload: &Payload| match payload {
         Payload::Command(command) => command.len() as u64,
         Payload::Noop | Payload::Membership(_) => 0,
     };
-    REST + match &message.body {
-        MessageBody::Append { entries, .. } => {
-            entries.iter().map(|entry| PER_ENTRY + payload(&entry.payload)).sum()
+    OVERHEAD
+        + match &message.body {
+            MessageBody::Append { entries, .. } => {
+                entries.iter().map(|entry| PER_ENTRY + payload(&entry.payload)).sum()
+            }
+            MessageBody::InstallSnapshot { data, .. } => data.len() as u64,
+            _ => 0,
         }
-        MessageBody::InstallSnapshot { data, .. } => data.len() as u64,
-        _ => 0,
-    }
 }
 
 #[cfg(test)]
@@ -261,7 +262,7 @@ mod tests {
         let sent_ms = 0..2_000;
         let arrivals_ms = sent_ms.map(|ms| network.deliver(ms * 1_000_000, 0, 1, 200)[0] / 1_000_000);
         let arrivals_ms: Vec<u64> = arrivals_ms.collect();
-        // A message takes up to 10 ms more now and then. A delay of 500 ms at once would be a gap.
+        // Latency occasionally spikes to 10 ms. Applying the 500 ms delay at once would leave a much larger gap.
         let gap_ms = arrivals_ms.windows(2).map(|pair| pair[1] - pair[0]).max();
         assert!(gap_ms.is_some_and(|gap_ms| gap_ms < 20), "{gap_ms:?}");
         assert!((2_499..=2_500).contains(&arrivals_ms[1_999]), "{}", arrivals_ms[1_999]);
@@ -281,7 +282,7 @@ mod tests {
         }
         let mut network = network();
         network.degrade(1, BTreeSet::from([1]), LinkFault { bandwidth_kbit: 80, ..LinkFault::default() });
-        // 1,000 bytes take a tenth of a second; half a second is the longest wait.
+        // 1,000 bytes take 100 ms, and the backlog is limited to 500 ms.
         let arrivals: Vec<usize> = (0..10).map(|_| network.deliver(0, 0, 1, 1_000).len()).collect();
         assert_eq!(arrivals, [1, 1, 1, 1, 1, 1, 0, 0, 0, 0]);
         let [arrives_ns] = network.deliver(10_000_000_000, 0, 1, 1_000)[..] else { panic!("once") };

@@ -1,5 +1,5 @@
-//! [`SimulatedNode`]: a machine with a disk and a clock, and the process that runs on it: the same code that the server runs, with
-//! an inbox in the place of its queue, and a plan in the place of its threads.
+//! A simulated machine with a disk and a clock, and the store process on it. The process runs the server's own code, with an
+//! inbox instead of its channel and scheduled events instead of its threads.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,59 +22,59 @@ use crate::world::address_of;
 
 pub struct SimulatedNode {
     pub name: String,
-    /// What it has on disk, whichever process runs.
+    /// The disk, which outlives processes.
     pub disk: SimulatedDisk,
-    /// Its clock, which runs on without a process.
+    /// The clock, which keeps running between processes.
     pub clock: NodeClock,
     options: ServerOptions,
-    /// How many processes have run on it.
-    pub lives: u64,
+    /// Number of processes started on this node so far.
+    pub incarnation: u64,
     pub process: Option<Process>,
-    /// The faults that hold it stopped.
-    pub stopped_by: BTreeSet<u64>,
-    /// The faults that keep it down.
+    /// IDs of the faults that keep it paused.
+    pub paused_by: BTreeSet<u64>,
+    /// IDs of the faults that keep it down.
     pub down_by: BTreeSet<u64>,
     pub slow_sync_ns: u64,
     pub failing: BTreeMap<u64, DiskFault>,
 }
 
-/// Who waits for an answer.
+/// The client that waits for a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asker {
+pub struct Requester {
     pub client: usize,
-    /// Which of those with that number, one after the other.
+    /// The client thread's generation when it sent the request.
     pub generation: u64,
     pub request: RequestId,
 }
 
-/// A process: what the node loop, the disk thread and the snapshot thread of the server are.
+/// The state of the server's node loop, disk thread and snapshot thread.
 pub struct Process {
     pub replica: Replica,
     wal: Wal,
     snapshots: SnapshotStore,
     pub inbox: Vec<ReplicaInput>,
-    /// A look at the inbox is planned.
+    /// Whether a step is already scheduled.
     pub is_awake: bool,
-    /// Batches that wait for the disk.
+    /// Batches waiting to be written.
     queue: Vec<PersistBatch>,
     pub writing: Option<Vec<PersistBatch>>,
     pub compact_up_to: LogIndex,
-    /// Work with snapshot files; the first is being done.
+    /// Snapshot jobs. The front one is in progress.
     pub jobs: VecDeque<SnapshotJob>,
-    /// Requests that are taken and not answered.
-    pub waiting: BTreeMap<Token, Asker>,
+    /// Requests that have been accepted but not yet answered.
+    pub waiting: BTreeMap<Token, Requester>,
     next_token: u64,
-    /// What is still to be carried out of a step in whose middle the process was stopped.
+    /// Remaining outputs of a step during which the process was paused.
     pub rest: Vec<ReplicaOutput>,
-    /// What its clock read when it began.
+    /// The clock's reading when the process started.
     started_ns: u64,
 }
 
 #[derive(Debug)]
 pub struct ExitCause {
-    /// How it ended, in a few words.
+    /// Short description of the exit.
     pub status: &'static str,
-    /// Whether a fault of the disk can be the reason.
+    /// Whether a disk fault could have caused it.
     pub may_be_disk: bool,
     pub detail: String,
 }
@@ -92,9 +92,9 @@ impl SimulatedNode {
             disk: SimulatedDisk::new(),
             clock,
             options,
-            lives: 0,
+            incarnation: 0,
             process: None,
-            stopped_by: BTreeSet::new(),
+            paused_by: BTreeSet::new(),
             down_by: BTreeSet::new(),
             slow_sync_ns: 0,
             failing: BTreeMap::new(),
@@ -105,14 +105,14 @@ impl SimulatedNode {
         self.options.raft.id
     }
 
-    /// The next process is a new member, which waits to be added to the cluster. Its disk is empty.
+    /// Wipes the disk, so that the next process starts as the new member `id` and waits to be added.
     pub fn join_as(&mut self, id: NodeId) {
         (self.options.raft.id, self.options.raft.initial) = (id, Membership::default());
         self.options.peers = BTreeMap::from([(id.0, address_of(id))]);
         self.disk = SimulatedDisk::new();
     }
 
-    /// Makes the disk fail as the faults on it want, and no otherwise. One sync that is to fail is no lasting matter.
+    /// Sets the disk's persistent failures to match the active faults. One-off sync failures are not included.
     pub fn apply_disk_faults(&self) {
         self.disk.clear_failures();
         for fault in self.failing.values() {
@@ -126,10 +126,10 @@ impl SimulatedNode {
     }
 
     pub fn start(&mut self, world_ns: u64) -> Result<(), ExitCause> {
-        self.lives += 1;
+        self.incarnation += 1;
         self.disk.start_process();
         self.apply_disk_faults();
-        self.options.raft.incarnation = self.lives;
+        self.options.raft.incarnation = self.incarnation;
         let (log, snapshots) = (Box::new(self.disk.clone()), Box::new(self.disk.clone()));
         let restored = catch_panic(|| restore(log, snapshots, &self.options))?;
         let Restored { wal, replica, store, .. } =
@@ -153,10 +153,10 @@ impl SimulatedNode {
     }
 
     pub fn is_running(&self) -> bool {
-        self.process.is_some() && self.stopped_by.is_empty()
+        self.process.is_some() && self.paused_by.is_empty()
     }
 
-    /// What its process's clock reads, in milliseconds since that began.
+    /// Returns the time since the process started, by its own clock.
     pub fn process_ms(&self, world_ns: u64) -> u64 {
         let started_ns = self.process.as_ref().map_or(0, |process| process.started_ns);
         (self.clock.now_ns(world_ns) - started_ns) / 1_000_000
@@ -173,8 +173,9 @@ impl SimulatedNode {
         Ok(outputs)
     }
 
-    /// The process ends in the middle of whatever its disk is doing; `choose` says how far that has come. Gives those who waited.
-    pub fn kill(&mut self, choose: &mut dyn FnMut(u64) -> u64) -> Vec<Asker> {
+    /// Kills the process partway through its pending disk operations; `choose` picks how many complete. Returns the waiting
+    /// clients.
+    pub fn kill(&mut self, choose: &mut dyn FnMut(u64) -> u64) -> Vec<Requester> {
         let Some(mut process) = self.process.take() else { return Vec::new() };
         if let Some(group) = process.writing.take() {
             self.disk.kill_process_after(choose(3));
@@ -190,20 +191,20 @@ impl SimulatedNode {
 }
 
 impl Process {
-    pub fn ask(&mut self, asker: Asker, request: ClientRequest) {
+    pub fn ask(&mut self, requester: Requester, request: ClientRequest) {
         let token = Token(self.next_token);
         self.next_token += 1;
-        self.waiting.insert(token, asker);
+        self.waiting.insert(token, requester);
         self.inbox.push(ReplicaInput::Request { token, request });
     }
 
-    /// A batch is to be written. True: the disk has nothing else to do, and is to begin.
+    /// Queues a batch. Returns `true` if the disk was idle and a write has started.
     pub fn persist(&mut self, batch: PersistBatch) -> bool {
         self.queue.push(batch);
         self.begin_write()
     }
 
-    /// Hands what waits to the disk. False: that is busy, or nothing waits.
+    /// Starts writing the queued batches. Returns `false` if the disk is busy or the queue is empty.
     pub fn begin_write(&mut self) -> bool {
         if self.writing.is_some() || self.queue.is_empty() {
             return false;
@@ -212,7 +213,7 @@ impl Process {
         true
     }
 
-    /// The write comes to its end: what is durable now.
+    /// Completes the write in progress, and returns the last sequence number that is now durable.
     pub fn end_write(&mut self) -> Result<Option<Sequence>, ExitCause> {
         let Some(group) = self.writing.take() else { return Ok(None) };
         let failed = |error: StorageError| ExitCause::by_disk("disk failure", error);
@@ -225,7 +226,7 @@ impl Process {
         Ok(sequence)
     }
 
-    /// The first job comes to its end.
+    /// Completes the snapshot job in progress.
     pub fn end_job(&mut self, id: NodeId) -> Result<Option<SnapshotEvent>, ExitCause> {
         let Some(job) = self.jobs.pop_front() else { return Ok(None) };
         let snapshots = &mut self.snapshots;
@@ -238,13 +239,13 @@ thread_local! {
     static IN_STORE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this thread is carrying out code of the simulated store, whose panics are findings and no bugs of ours: for a panic hook
-/// that does not print them.
+/// Returns whether this thread is running the simulated store's code. Panics there are findings, not bugs in Labrys, so the panic
+/// hook does not print them.
 pub fn is_in_store() -> bool {
     IN_STORE.get()
 }
 
-/// A panic of the store is an end of its process, and not ours.
+/// Turns a panic in the store into an exit of its simulated process.
 fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, ExitCause> {
     IN_STORE.set(true);
     let ended = catch_unwind(AssertUnwindSafe(body));

@@ -1,10 +1,16 @@
-//! [`run`]: one simulated test, from the first start to the verdict.
+//! One simulated run, from startup to verdict.
 //!
-//! The phases are those of a real run, with one more: the cluster comes up; clients and nemesis are at work (*safety*); all faults
-//! are undone; then only a random majority, the *core*, is left alive and must make progress within a bound (*liveness*: a store
-//! that cannot is *unavailable*, which is another verdict than *invalid*); the others come back; recovery; final reads; digests.
-//! (Two phases as in TigerBeetle's simulator: TigerBeetle, *A Friendly Abstraction Over io_uring and kqueue* and its VOPR; the idea
-//! of a stable core is Dwork, Lynch and Stockmeyer's, J. ACM 1988: safety always, liveness once the network is good.)
+//! The phases are those of a real run, plus a liveness check:
+//!
+//! 1. The cluster starts.
+//! 2. Clients and the nemesis run (*safety*).
+//! 3. All faults are undone.
+//! 4. Only a random majority, the *core*, stays alive and must make progress within a deadline (*liveness*). A store that does
+//!    not is *unavailable*, which is reported separately from safety violations.
+//! 5. The other nodes return, the cluster recovers, clients make their final reads, and digests are compared.
+//!
+//! The split into safety and liveness phases follows TigerBeetle's simulator, the VOPR. The idea of a stable core is from Dwork,
+//! Lynch and Stockmeyer, J. ACM 1988.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +32,7 @@ use labrys_systems::reference_store::{self, client_options, defects, node_flags}
 use labrys_workloads::Workload;
 use labrys_workloads::generator::{BoxGenerator, Generator, GeneratorExt, any};
 
-use crate::environment::{disturb, shorten_log};
+use crate::environment::{randomize_store, shorten_log};
 use crate::interpreter::Remaining;
 use crate::liveness;
 use crate::oracles::Violation;
@@ -34,19 +40,19 @@ use crate::trace::Trace;
 use crate::world::{World, address_of};
 
 /// How a run ended.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It went through all phases.
+    /// It completed all phases.
     Whole,
-    /// An oracle saw a violation, and the run was stopped.
+    /// An oracle detected a violation, and the run was stopped.
     Violated,
-    /// The store made no progress, though it should have.
+    /// The store failed to make progress.
     Unavailable { what: String },
 }
 
-/// What came of a run.
-#[allow(missing_docs, reason = "the names say it")]
+/// The result of a simulated run.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Debug)]
 pub struct Simulated {
     pub history: History,
@@ -58,18 +64,21 @@ pub struct Simulated {
     pub verdict: Verdict,
     pub simulated: Duration,
     pub events: u64,
-    /// How often a node took over the snapshot of another one.
+    /// Number of snapshots that nodes installed from a leader.
     pub snapshots_installed: u64,
-    /// What passed between the nodes, if it was kept.
+    /// The messages between nodes, if tracing was enabled.
     pub trace: Trace,
 }
 
 const MILLISECOND: u64 = 1_000_000;
-/// How often a condition is looked at.
+/// Polling interval of [`wait`].
 const CHECK_EVERY_NS: u64 = 5 * MILLISECOND;
 
-/// Simulates a run and checks it. `budget` is that of the checkers; what happens in the run never depends on it. With `is_traced`, messages are
-/// kept for a picture. An error is wrong usage, or a bug of Labrys; never the store's fault.
+/// Simulates a run and checks it. `budget` limits only the checkers, and never affects the run. With `is_traced`, messages are
+/// recorded for a diagram.
+///
+/// # Errors
+/// Invalid configuration or a bug in Labrys. A misbehaving store is reported in the verdict instead.
 pub fn run(config: &TestConfig, budget: Budget<'_>, is_traced: bool) -> Result<Simulated> {
     let schedule = planned(config)?;
     let mut world = World::new(config, client_options(config)?, node_options(config)?, &schedule);
@@ -90,7 +99,7 @@ pub fn run(config: &TestConfig, budget: Budget<'_>, is_traced: bool) -> Result<S
     check_world(world, ended, budget)
 }
 
-/// What each node is started with, by its id.
+/// Returns a function from node ID to that node's server options.
 pub(crate) fn node_options(config: &TestConfig) -> Result<impl Fn(u64) -> ServerOptions, ConfigError> {
     let (options, seed) = (store_options(config)?, config.seed.fork("store"));
     Ok(move |id| {
@@ -110,7 +119,7 @@ fn store_options(config: &TestConfig) -> Result<ServerOptions, ConfigError> {
     options = options.of_cluster((1..=config.nodes as u64).map(|id| (id, address_of(NodeId(id)))).collect());
     options.raft.defects = defects(config)?;
     if config.simulation.randomize_store {
-        disturb(&mut options, config);
+        randomize_store(&mut options, config);
     }
     if config.simulation.short_log {
         shorten_log(&mut options, config);
@@ -118,7 +127,7 @@ fn store_options(config: &TestConfig) -> Result<ServerOptions, ConfigError> {
     Ok(options)
 }
 
-/// As a process of the store would read its command line. The configuration has checked every flag.
+/// Parses the node flags as the store's own process would. They have already been validated.
 fn parsed_options(test: &TestConfig) -> Result<ServerOptions, ConfigError> {
     let own = ["labrys-store", "--id=1", "--peers=1=n1:7000", "--data-dir=/simulated", "--seed=0"];
     let arguments = own.into_iter().map(str::to_owned).chain(node_flags(test));
@@ -127,10 +136,10 @@ fn parsed_options(test: &TestConfig) -> Result<ServerOptions, ConfigError> {
     resolve(arguments.flags, |_| true).map_err(|error| wrong(error.to_string()))
 }
 
-/// Why a run does not go through all phases.
+/// Why a run stopped early.
 enum Stopped {
     Ended(Ended),
-    /// The generator waits for nothing.
+    /// The generator is pending with nothing in flight.
     Stuck,
 }
 
@@ -147,24 +156,24 @@ fn phases(
     unmet: &Unmet,
     final_generator: Option<BoxGenerator>,
 ) -> Result<(), Stopped> {
-    let patience_ns = u64::try_from(config.recovery_timeout.as_nanos()).unwrap_or(u64::MAX);
+    let timeout_ns = u64::try_from(config.recovery_timeout.as_nanos()).unwrap_or(u64::MAX);
     (0..world.nodes.len()).for_each(|node| world.start(node));
-    wait(world, patience_ns, "the cluster does not come up", World::is_ready)?;
+    wait(world, timeout_ns, "the cluster does not come up", World::is_ready)?;
     world.origin_ns = world.now_ns;
     perform(world, &mut generator)?;
     for fault in unmet.faults() {
         world.record(observed("fault-not-injected", Unmet::describe(&fault)));
     }
     world.heal();
-    liveness::members_come_back(world, patience_ns)?;
+    liveness::wait_for_full_membership(world, timeout_ns)?;
     if config.inbound_cut != InboundCut::None {
-        liveness::progress_with_inbound_cut(world, config.inbound_cut, patience_ns)?;
+        liveness::progress_with_inbound_cut(world, config.inbound_cut, timeout_ns)?;
     }
     if config.simulation.core {
         liveness::core_makes_progress(world)?;
     }
     let began_ns = world.now_ns;
-    let recovered = wait(world, patience_ns, "the cluster does not recover", World::is_whole);
+    let recovered = wait(world, timeout_ns, "the cluster does not recover", World::has_converged);
     let failed = recovered.as_ref().err().map(|ended| match ended {
         Ended::Unavailable { what } => what.clone(),
         _ => "a property is violated".to_owned(),
@@ -175,20 +184,20 @@ fn phases(
         world.record(observed("final-reads", Value::fields([("recovered", Value::Bool(true))])));
         perform(world, &mut generator)?;
     }
-    // What the last operations left has to reach everybody before states are compared.
-    wait(world, patience_ns, "the cluster does not come to rest", World::is_whole)?;
+    // The last writes must reach every node before digests are compared.
+    wait(world, timeout_ns, "the cluster does not converge", World::has_converged)?;
     Ok(())
 }
 
-/// Clients, and the nemesis if it is in the generator, at work.
+/// Runs `generator` to completion.
 fn perform(world: &mut World, generator: &mut dyn Generator) -> Result<(), Stopped> {
-    let mut is_asked = true;
+    let mut needs_peek = true;
     loop {
-        if is_asked {
+        if needs_peek {
             match world.pump(generator) {
-                Remaining::Nothing => return Ok(()),
+                Remaining::Exhausted => return Ok(()),
                 Remaining::Stuck => return Err(Stopped::Stuck),
-                Remaining::Something => {}
+                Remaining::More => {}
             }
         }
         if world.is_violated() {
@@ -197,19 +206,19 @@ fn perform(world: &mut World, generator: &mut dyn Generator) -> Result<(), Stopp
         if !world.advance() {
             return Err(Stopped::Stuck);
         }
-        // What a generator says changes with time, which it has named, and with completions only.
-        is_asked = world.scheduled_ns.is_none() || !world.completed.is_empty();
+        // A peek can change only at the time that it last returned, or after a completion.
+        needs_peek = world.scheduled_ns.is_none() || !world.completed.is_empty();
     }
 }
 
-/// Lets time pass until something is so. `Err`: how the run ends, because that takes too long.
+/// Advances the simulation until `holds` is true. Fails if that takes longer than `timeout_ns` or an oracle is violated.
 pub(crate) fn wait(
     world: &mut World,
-    patience_ns: u64,
-    complaint: &str,
+    timeout_ns: u64,
+    message: &str,
     holds: impl Fn(&World) -> bool,
 ) -> Result<(), Ended> {
-    let until_ns = world.now_ns.saturating_add(patience_ns);
+    let until_ns = world.now_ns.saturating_add(timeout_ns);
     let mut checked_ns = 0;
     loop {
         if world.is_violated() {
@@ -222,22 +231,22 @@ pub(crate) fn wait(
             }
         }
         if world.now_ns > until_ns || !world.advance() {
-            let after = Duration::from_nanos(patience_ns);
-            let what = format!("{complaint} within {after:?} of simulated time ({})", world.in_words());
+            let after = Duration::from_nanos(timeout_ns);
+            let what = format!("{message} within {after:?} of simulated time ({})", world.describe_nodes());
             return Err(Ended::Unavailable { what });
         }
     }
 }
 
 impl World {
-    /// A majority knows a leader that has committed something in its term.
+    /// Returns whether all nodes are up and a majority follows a leader that has committed an entry.
     fn is_ready(&self) -> bool {
         self.nodes.iter().all(|node| node.process.is_some())
             && self.follow_one_leader(self.nodes.len() / 2 + 1, 1)
     }
 
-    /// All know the same leader, and have applied what it has committed.
-    pub(crate) fn is_whole(&self) -> bool {
+    /// Returns whether all nodes are running, follow the same leader, and have applied every committed entry.
+    pub(crate) fn has_converged(&self) -> bool {
         let commit = self.statuses().map(|(_, status)| status.commit).max().unwrap_or_default();
         self.nodes.iter().all(|node| node.is_running())
             && self.follow_one_leader(self.nodes.len(), 1)
@@ -252,8 +261,8 @@ impl World {
         self.statuses().filter(knows).count() >= followers && newest.commit.0 >= commit
     }
 
-    /// What the nodes are, for a complaint.
-    pub(crate) fn in_words(&self) -> String {
+    /// Describes the state of each node, for error messages.
+    pub(crate) fn describe_nodes(&self) -> String {
         let of = |node: usize| {
             let name = &self.nodes[node].name;
             let Some(status) = self.status_of(node) else { return format!("{name} is down") };
@@ -266,7 +275,7 @@ impl World {
         (0..self.nodes.len()).map(of).collect::<Vec<_>>().join("; ")
     }
 
-    /// The digests at the index that all have applied, and the last look of the oracles.
+    /// Records each node's digest at the lowest applied index, and runs the oracles' final checks.
     pub(crate) fn observe_finally(&mut self) -> Ended {
         let index = self.statuses().map(|(_, status)| status.applied).min().unwrap_or_default();
         let mut seen = Vec::new();
@@ -285,7 +294,7 @@ impl World {
     }
 }
 
-/// What came of a run that has ended, and its verdict.
+/// Checks a finished run and returns its result.
 pub(crate) fn check_world(world: World, ended: Ended, budget: Budget<'_>) -> Result<Simulated> {
     let World {
         config,
@@ -296,11 +305,11 @@ pub(crate) fn check_world(world: World, ended: Ended, budget: Budget<'_>) -> Res
         handled,
         snapshots_installed,
         trace,
-        agenda,
+        event_queue,
         origin_ns,
         ..
     } = world;
-    let trace = trace.ended(agenda, origin_ns);
+    let trace = trace.ended(event_queue, origin_ns);
     let history = History::new(history).map_err(|(index, problem)| {
         anyhow!("event {index} of the simulated history: {problem}; this is a bug of Labrys")
     })?;
@@ -323,7 +332,7 @@ pub(crate) fn check_world(world: World, ended: Ended, budget: Budget<'_>) -> Res
     })
 }
 
-/// The same verdict, with each property that the oracles saw violated.
+/// Adds each violated oracle property to `verdict`.
 fn with_oracles(mut verdict: Verdict, violations: &[Violation]) -> Verdict {
     let mut seen = BTreeSet::new();
     for violation in violations.iter().filter(|violation| seen.insert(violation.property)) {
@@ -337,11 +346,13 @@ fn with_oracles(mut verdict: Verdict, violations: &[Violation]) -> Verdict {
     verdict
 }
 
-/// The same verdict, and whether the store made progress.
+/// Adds the result of the liveness checks to `verdict`.
 fn with_progress(verdict: Verdict, ended: &Ended) -> Verdict {
     let (validity, reason) = match ended {
         Ended::Unavailable { what } => (Validity::Invalid, what.clone()),
-        Ended::Whole => (Validity::Valid, "it makes progress once nothing is wrong any more".to_owned()),
+        Ended::Whole => {
+            (Validity::Valid, "the cluster makes progress after all faults are healed".to_owned())
+        }
         Ended::Violated => return verdict,
     };
     with_finding(verdict, "available", validity, reason)

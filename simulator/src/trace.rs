@@ -1,4 +1,4 @@
-//! [`Trace`]: what passed between the nodes, kept for a picture.
+//! A record of the messages between nodes, for diagrams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,37 +7,37 @@ use labrys_store::client::{AttemptError, Success};
 use labrys_store::raft::{Message, MessageBody};
 use serde::Serialize;
 
-use crate::agenda::Agenda;
+use crate::event_queue::EventQueue;
 use crate::world::Event;
 
-/// A message from node to node.
-#[allow(missing_docs, reason = "the names say it")]
+/// A message between two nodes.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TracedMessage {
     pub sent_ns: u64,
-    /// When it arrived; `None`: never.
+    /// Arrival time, or `None` if it was lost.
     pub arrived_ns: Option<u64>,
     pub from: usize,
     pub to: usize,
     pub label: String,
 }
 
-/// A request of a client, or the reply to one.
-#[allow(missing_docs, reason = "the names say it")]
+/// A client request, or the reply to one.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TracedCall {
     pub sent_ns: u64,
-    /// When it arrives; `None`: never.
+    /// Arrival time, or `None` if it was lost.
     pub arrives_ns: Option<u64>,
     pub client: usize,
     pub node: usize,
     pub is_reply: bool,
-    /// What it says, if that is neither what the client wants nor what it gets.
+    /// The error or redirect of an unsuccessful reply. Otherwise empty.
     pub label: String,
 }
 
-/// Something that happened on a node.
-#[allow(missing_docs, reason = "the names say it")]
+/// An event on a node.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TracedMark {
     pub at_ns: u64,
@@ -45,24 +45,24 @@ pub struct TracedMark {
     pub label: String,
 }
 
-/// What passed between the nodes, if it is kept at all.
-#[allow(missing_docs, reason = "the names say it")]
+/// The messages and events of a run. Empty unless `is_kept` is set.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Trace {
-    /// When the history begins, whose times count from then, in the world's nanoseconds.
+    /// Simulated time at which the history starts. History timestamps are relative to it.
     pub history_begins_ns: u64,
     #[serde(skip)]
     pub is_kept: bool,
-    /// In the order in which they were sent.
+    /// Messages between nodes, in order of sending.
     pub messages: Vec<TracedMessage>,
-    /// In the order in which they were sent.
+    /// Client requests and replies, in order of sending.
     pub calls: Vec<TracedCall>,
-    /// In the order in which they happened.
+    /// Node events, in order of time.
     pub marks: Vec<TracedMark>,
 }
 
 impl Trace {
-    /// A message is sent; its number.
+    /// Records a sent message and returns its number.
     pub(crate) fn sent(&mut self, sent_ns: u64, from: usize, to: usize, message: &Message) -> u64 {
         if !self.is_kept {
             return 0;
@@ -79,7 +79,7 @@ impl Trace {
         }
     }
 
-    /// A client asks a node for something, or gets a reply: when it is sent, and when it arrives.
+    /// Records a client request, or a reply if `reply` is given.
     pub(crate) fn called(
         &mut self,
         (sent_ns, arrives_ns): (u64, Option<u64>),
@@ -93,19 +93,19 @@ impl Trace {
         }
     }
 
-    /// The run has ended. What would still have arrived is neither lost nor of consequence: it is as if it had not been sent.
-    pub(crate) fn ended(mut self, mut agenda: Agenda<Event>, history_begins_ns: u64) -> Trace {
+    /// Finishes the trace. Messages still in flight are removed, so that they are not drawn as lost.
+    pub(crate) fn ended(mut self, mut event_queue: EventQueue<Event>, history_begins_ns: u64) -> Trace {
         self.history_begins_ns = history_begins_ns;
-        let mut on_their_way = BTreeSet::new();
-        while let Some((_, event)) = agenda.take().filter(|_| self.is_kept) {
+        let mut in_flight = BTreeSet::new();
+        while let Some((_, event)) = event_queue.pop().filter(|_| self.is_kept) {
             if let Event::Arrive { number, .. } = event {
-                on_their_way.insert(number);
+                in_flight.insert(number);
             }
         }
         let mut number = 0;
         self.messages.retain(|message| {
             number += 1;
-            message.arrived_ns.is_some() || !on_their_way.contains(&(number - 1))
+            message.arrived_ns.is_some() || !in_flight.contains(&(number - 1))
         });
         self
     }
@@ -116,7 +116,7 @@ impl Trace {
         }
     }
 
-    /// A node answers an operator, who is not a client of the run.
+    /// Records a reply to the operator.
     pub(crate) fn answered(&mut self, at_ns: u64, node: usize, reply: &Reply) {
         match reply {
             Reply::Ok(Success::MembershipChanged { .. }) => self.mark(at_ns, node, "members changed"),
@@ -134,9 +134,9 @@ impl Trace {
 pub(crate) fn label_of(message: &Message) -> String {
     let term = message.term;
     match &message.body {
-        MessageBody::PreVote { .. } => format!("trial vote? term {term}"),
-        MessageBody::PreVoteReply { granted: true } => format!("trial vote, term {term}"),
-        MessageBody::PreVoteReply { granted: false } => "no trial vote".to_owned(),
+        MessageBody::PreVote { .. } => format!("pre-vote? term {term}"),
+        MessageBody::PreVoteReply { granted: true } => format!("pre-vote, term {term}"),
+        MessageBody::PreVoteReply { granted: false } => "no pre-vote".to_owned(),
         MessageBody::Vote { .. } => format!("vote? term {term}"),
         MessageBody::VoteReply { granted: true } => format!("vote, term {term}"),
         MessageBody::VoteReply { granted: false } => format!("no vote, term {term}"),
@@ -170,8 +170,8 @@ fn label_of_reply(reply: &Reply) -> String {
 }
 
 impl Trace {
-    /// Of each message, whether it changes nothing: a heartbeat, or an answer to one, that says what the last message on its link
-    /// said, and met with the same fate. O(n).
+    /// Returns for each message whether it is routine: a heartbeat or heartbeat reply with the same content and delivery outcome
+    /// as the previous one on its link. O(n).
     pub fn routine(&self) -> Vec<bool> {
         let mut last: BTreeMap<(usize, usize, bool), (&str, bool)> = BTreeMap::new();
         let mut routine = Vec::with_capacity(self.messages.len());
@@ -183,7 +183,7 @@ impl Trace {
             }
             let now = (message.label.as_str(), message.arrived_ns.is_some());
             let before = last.insert((message.from, message.to, is_heartbeat), now);
-            // The first of a link is routine as long as it says nothing.
+            // The first message on a link is routine if its index is 0.
             routine.push(before.map_or(message.label.ends_with(" 0"), |before| before == now));
         }
         routine

@@ -1,39 +1,39 @@
-//! Watches of clients. A client looks at what its node has to tell every few milliseconds, where a real one is told.
+//! Simulated watches. A client polls its node every few milliseconds, whereas a real client receives a stream.
 
 use labrys_store::machine::ChangeBatch;
-use labrys_systems::reference_store::{Watching, watch_ended};
+use labrys_systems::reference_store::{PendingWatch, watch_ended};
 
 use crate::world::{Event, World};
 
-/// Between two looks at a node.
-const LOOK_AFTER_NS: u64 = 5_000_000;
-/// Before a client gives up a node that does not answer and goes to the next one.
-const GIVE_UP_AFTER_NS: u64 = 300_000_000;
-/// What a node tells at a time: so many revisions, and so many bytes.
+/// Polling interval.
+const POLL_INTERVAL_NS: u64 = 5_000_000;
+/// Time before a client moves from an unresponsive node to the next.
+const FAILOVER_DELAY_NS: u64 = 300_000_000;
+/// Maximum revisions and bytes per batch.
 const BATCH: (usize, usize) = (1024, 256 * 1024);
 
-/// A watch of a client.
+/// A client's watch.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    watching: Watching,
-    /// The node that is watched, modulo their count.
+    watching: PendingWatch,
+    /// Index of the watched node, modulo the node count.
     node: usize,
-    /// The process that tells, by its number in the life of the node. Another one has to be told where to begin.
-    life: Option<u64>,
+    /// Incarnation of the process that serves the watch. After a restart, the watch must be resumed.
+    incarnation: Option<u64>,
 }
 
 impl World {
-    /// A client begins to watch, first of all at the node that it prefers.
-    pub(crate) fn begin_watch(&mut self, client: usize, watching: Watching) {
-        let watch = Watch { watching, node: self.clients[client].preferred, life: None };
+    /// Starts a watch on the client's preferred node.
+    pub(crate) fn begin_watch(&mut self, client: usize, watching: PendingWatch) {
+        let watch = Watch { watching, node: self.clients[client].preferred, incarnation: None };
         let after_ns = self.network.latency_ns();
-        self.plan_in(after_ns, Event::Look { client, watch });
+        self.schedule_in(after_ns, Event::PollWatch { client, watch });
     }
 
-    /// A client looks at what a node has to tell. It is the only one who can end the operation.
-    pub(crate) fn look(&mut self, client: usize, mut watch: Watch) {
+    /// Polls a watch. Nothing else can complete its operation.
+    pub(crate) fn poll_watch(&mut self, client: usize, mut watch: Watch) {
         let deadline_ms =
-            self.clients[client].under_way.as_ref().map_or(0, |under_way| under_way.deadline_ms);
+            self.clients[client].in_flight.as_ref().map_or(0, |in_flight| in_flight.deadline_ms);
         if self.now_ms() >= deadline_ms {
             return self.complete(client, watch_ended("nothing came in time"));
         }
@@ -41,20 +41,20 @@ impl World {
         let is_cut = self.network.loses(clients, node) || self.network.loses(node, clients);
         let machine = &self.nodes[node];
         let Some(process) = machine.process.as_ref().filter(|_| machine.is_running() && !is_cut) else {
-            let watch = Watch { node: node + 1, life: None, ..watch };
-            return self.plan_in(GIVE_UP_AFTER_NS, Event::Look { client, watch });
+            let watch = Watch { node: node + 1, incarnation: None, ..watch };
+            return self.schedule_in(FAILOVER_DELAY_NS, Event::PollWatch { client, watch });
         };
-        let Watch { watching, life, .. } = &mut watch;
-        if life.replace(machine.lives) != Some(machine.lives) {
+        let Watch { watching, incarnation, .. } = &mut watch;
+        if incarnation.replace(machine.incarnation) != Some(machine.incarnation) {
             watching.from = process.replica.watch_from(Some(watching.from));
         }
         match process.replica.machine().changes(watching.from, &watching.range, BATCH.0, BATCH.1) {
             Err(first) => {
                 self.complete(client, watch_ended(format!("the revisions before {first} are compacted")))
             }
-            Ok(ChangeBatch { revisions, through }) => match watching.told(revisions, through) {
+            Ok(ChangeBatch { revisions, through }) => match watching.receive(revisions, through) {
                 Some(outcome) => self.complete(client, outcome),
-                None => self.plan_in(LOOK_AFTER_NS, Event::Look { client, watch }),
+                None => self.schedule_in(POLL_INTERVAL_NS, Event::PollWatch { client, watch }),
             },
         }
     }

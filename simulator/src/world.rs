@@ -1,11 +1,10 @@
-//! [`World`]: machines, links, clients and time, in one thread.
+//! The simulated world: machines, links, clients and time, in one thread.
 //!
-//! Everything that happens is an `Event` on one agenda; handling one plans others. All randomness comes from named sub-streams of
-//! the run's seed, and nothing is asked of the real world, so a run is a function of its configuration.
+//! Everything that happens is an `Event` in one queue, and handling an event schedules others. All randomness comes from named
+//! streams of the run's seed, and nothing depends on the real world, so a run is a function of its configuration.
 //!
-//! A node is the code of the server without its threads: what the node loop, the disk thread and the snapshot thread do is done
-//! here, in the order of the agenda. A process can be ended or stopped between any two things that a step of it wants done, and in
-//! the middle of a write.
+//! A node runs the server's code without its threads: the work of the node loop, the disk thread and the snapshot thread is done
+//! here, in event order. A process can be killed or paused between any two outputs of a step, and in the middle of a write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,48 +21,48 @@ use labrys_store::server::{ReplicaInput, ReplicaOutput, ServerOptions, SnapshotE
 use labrys_workloads::generator::{Thread, Threads};
 use rand::Rng as _;
 
-use crate::agenda::Agenda;
 use crate::clock::NodeClock;
 use crate::environment::duration_ns;
+use crate::event_queue::EventQueue;
 use crate::faults::Nemesis;
 use crate::interpreter::ClientThread;
 use crate::members::Operator;
 use crate::network::{Network, size_bytes};
-use crate::node::{Asker, ExitCause, SimulatedNode};
+use crate::node::{ExitCause, Requester, SimulatedNode};
 use crate::oracles::Oracles;
 use crate::trace::Trace;
 use crate::watches::Watch;
 
-/// What happens. Of a process: only if it is still the one that it was planned for.
+/// A scheduled event. Events for a process are dropped if the node's incarnation has changed.
 #[derive(Debug)]
 pub(crate) enum Event {
-    Start { node: usize, life: u64 },
-    // It looks at the time.
-    Tick { node: usize, life: u64 },
-    // It looks at its inbox.
-    Wake { node: usize, life: u64 },
-    // Its disk has written.
-    Written { node: usize, life: u64 },
-    // A piece of work with its snapshot files is done.
-    Worked { node: usize, life: u64 },
+    Start { node: usize, incarnation: u64 },
+    // A process's timer fires.
+    Tick { node: usize, incarnation: u64 },
+    // A process handles its inbox.
+    Wake { node: usize, incarnation: u64 },
+    // A log write completes.
+    WriteDone { node: usize, incarnation: u64 },
+    // A snapshot job completes.
+    SnapshotJobDone { node: usize, incarnation: u64 },
     Arrive { message: Message, number: u64 },
-    Ask { node: usize, asker: Asker, attempt: Attempt },
+    Request { node: usize, requester: Requester, attempt: Attempt },
     Reply { client: usize, generation: u64, request: RequestId, reply: Reply },
-    // A client looks at the time.
+    // A client's timer fires.
     ClientWake { client: usize, generation: u64 },
-    // A client looks at what a node has to tell a watch.
-    Look { client: usize, watch: Watch },
-    // The generator is asked.
+    // A client polls its watch.
+    PollWatch { client: usize, watch: Watch },
+    // The generator's next operation is due.
     Schedule,
-    // A fault is injected, if it was not in the middle of a step before.
+    // A pending fault is injected, unless that already happened during a step.
     ProcessFault { fault: u64, node: usize },
-    // The nemesis knows what became of a fault.
+    // The nemesis's operation completes.
     NemesisDone,
-    // The operator looks at the cluster.
-    Operate,
+    // The operator runs a reconciliation round.
+    Reconcile,
 }
 
-/// A fault of a process, which can be injected in the middle of a step.
+/// A process fault, which can be injected in the middle of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessFault {
     Kill,
@@ -74,16 +73,16 @@ pub(crate) enum ProcessFault {
 pub struct World {
     pub(crate) config: TestConfig,
     pub(crate) client_options: ClientOptions,
-    /// How the first node behaves, and all others but for their seeds.
+    /// Raft configuration of the first node. The others differ only in ID and seed.
     pub(crate) raft: Config,
     pub(crate) now_ns: u64,
-    /// When the history begins.
+    /// Simulated time at which the history starts.
     pub(crate) origin_ns: u64,
-    pub(crate) agenda: Agenda<Event>,
-    /// What stopped processes will see when they go on.
+    pub(crate) event_queue: EventQueue<Event>,
+    /// Events deferred while their node is paused.
     held: BTreeMap<usize, Vec<Event>>,
     pub(crate) nodes: Vec<SimulatedNode>,
-    /// The faults that wait for the next step of a node.
+    /// Faults to inject during each node's next step.
     pub(crate) pending_faults: BTreeMap<usize, Vec<(u64, ProcessFault)>>,
     pub(crate) network: Network,
     pub(crate) rng: Rng,
@@ -94,19 +93,19 @@ pub struct World {
     pub(crate) operator: Operator,
     pub(crate) history: Vec<Recorded>,
     pub(crate) oracles: Oracles,
-    /// What is drawn afterwards, if anything.
+    /// Messages recorded for diagrams, if enabled.
     pub trace: Trace,
-    /// How often a node took over the snapshot of another one.
+    /// Number of snapshots that nodes installed from a leader.
     pub(crate) snapshots_installed: u64,
     pub(crate) handled: u64,
     pub(crate) scheduled_ns: Option<u64>,
-    /// What happens is the same every time: of a disk's unfinished work nothing is left.
+    /// Disables randomness in crashes, for scenarios: unfinished disk writes are always lost entirely.
     pub(crate) is_exact: bool,
-    /// Messages of links, from sender to receiver, that wait until they are released.
+    /// Messages held back until their link is released, by (sender, receiver).
     pub(crate) held_links: BTreeMap<(usize, usize), Vec<(Message, u64)>>,
     /// Clients whose next reply is lost.
     pub(crate) lost_replies: BTreeSet<usize>,
-    /// Operations that have ended, and of which the generator does not know yet.
+    /// Completions not yet delivered to the generator.
     pub(crate) completed: Vec<(Thread, Recorded)>,
 }
 
@@ -130,7 +129,7 @@ impl World {
         World {
             now_ns: 0,
             origin_ns: u64::MAX,
-            agenda: Agenda::default(),
+            event_queue: EventQueue::default(),
             held: BTreeMap::new(),
             pending_faults: BTreeMap::new(),
             network: Network::new(config.simulation.message_us, seed.fork("network").rng()),
@@ -157,7 +156,7 @@ impl World {
         }
     }
 
-    /// Nanoseconds since the beginning of the history; 0 before it.
+    /// Returns the nanoseconds since the start of the history, or 0 before it.
     pub(crate) fn time_ns(&self) -> u64 {
         self.now_ns.saturating_sub(self.origin_ns)
     }
@@ -166,8 +165,8 @@ impl World {
         self.now_ns / MILLISECOND
     }
 
-    pub(crate) fn plan_in(&mut self, after_ns: u64, event: Event) {
-        self.agenda.plan(self.now_ns + after_ns, event);
+    pub(crate) fn schedule_in(&mut self, after_ns: u64, event: Event) {
+        self.event_queue.push(self.now_ns + after_ns, event);
     }
 
     pub(crate) fn record(&mut self, draft: Draft) -> Recorded {
@@ -176,75 +175,75 @@ impl World {
         event
     }
 
-    /// Handles the next event; false: nothing will ever happen again.
+    /// Handles the next event. Returns `false` if there is none.
     pub(crate) fn advance(&mut self) -> bool {
-        let Some((at_ns, event)) = self.agenda.take() else { return false };
+        let Some((at_ns, event)) = self.event_queue.pop() else { return false };
         self.now_ns = self.now_ns.max(at_ns);
         self.handled += 1;
         match event {
-            Event::Ask { node, asker, attempt } => self.asked(node, asker, attempt),
+            Event::Request { node, requester, attempt } => self.on_request(node, requester, attempt),
             Event::Reply { client, generation, request, reply } => {
-                self.replied(client, generation, request, reply);
+                self.on_reply(client, generation, request, reply);
             }
-            Event::ClientWake { client, generation } => self.client_wakes(client, generation),
-            Event::Look { client, watch } => self.look(client, watch),
+            Event::ClientWake { client, generation } => self.on_client_wake(client, generation),
+            Event::PollWatch { client, watch } => self.poll_watch(client, watch),
             Event::Schedule => self.scheduled_ns = None,
             Event::ProcessFault { fault, node } => self.inject_now(fault, node),
             Event::NemesisDone => self.nemesis_done(),
-            Event::Operate => self.operate(),
-            Event::Start { node, life } => self.start_now(node, life),
-            event => self.of_process(event),
+            Event::Reconcile => self.reconcile(),
+            Event::Start { node, incarnation } => self.start_now(node, incarnation),
+            event => self.on_process_event(event),
         }
         true
     }
 
-    /// What is done by a process waits while it is stopped.
-    fn of_process(&mut self, event: Event) {
-        let (node, life) = match &event {
-            Event::Tick { node, life }
-            | Event::Wake { node, life }
-            | Event::Written { node, life }
-            | Event::Worked { node, life } => (*node, *life),
+    /// Handles an event for a process, or defers it while the process is paused.
+    fn on_process_event(&mut self, event: Event) {
+        let (node, incarnation) = match &event {
+            Event::Tick { node, incarnation }
+            | Event::Wake { node, incarnation }
+            | Event::WriteDone { node, incarnation }
+            | Event::SnapshotJobDone { node, incarnation } => (*node, *incarnation),
             Event::Arrive { message, .. } => {
                 let node = position(message.to);
-                (node, self.nodes[node].lives)
+                (node, self.nodes[node].incarnation)
             }
             _ => return,
         };
         let machine = &self.nodes[node];
-        if machine.process.is_none() || machine.lives != life {
+        if machine.process.is_none() || machine.incarnation != incarnation {
             return;
         }
-        if !machine.stopped_by.is_empty() {
+        if !machine.paused_by.is_empty() {
             self.held.entry(node).or_default().push(event);
             return;
         }
         match event {
             Event::Tick { .. } => {
-                self.plan_tick(node);
+                self.schedule_tick(node);
                 self.step(node);
             }
             Event::Wake { .. } => self.step(node),
-            Event::Written { .. } => self.written(node),
-            Event::Worked { .. } => self.worked(node),
+            Event::WriteDone { .. } => self.on_write_done(node),
+            Event::SnapshotJobDone { .. } => self.on_snapshot_job_done(node),
             Event::Arrive { message, number } => {
                 self.trace.arrived(number, self.now_ns);
-                self.put_in(node, ReplicaInput::Receive(message));
+                self.enqueue(node, ReplicaInput::Receive(message));
             }
             _ => {}
         }
     }
 
-    /// Starts a process on a node, a little later.
+    /// Schedules the start of a process on `node`.
     pub(crate) fn start(&mut self, node: usize) {
         let after_ns = duration_ns(self.config.simulation.start_ms, MILLISECOND, &mut self.rng);
-        let life = self.nodes[node].lives;
-        self.plan_in(after_ns, Event::Start { node, life });
+        let incarnation = self.nodes[node].incarnation;
+        self.schedule_in(after_ns, Event::Start { node, incarnation });
     }
 
-    fn start_now(&mut self, node: usize, life: u64) {
+    fn start_now(&mut self, node: usize, incarnation: u64) {
         let machine = &mut self.nodes[node];
-        if machine.process.is_some() || machine.lives != life || !machine.down_by.is_empty() {
+        if machine.process.is_some() || machine.incarnation != incarnation || !machine.down_by.is_empty() {
             return;
         }
         match machine.start(self.now_ns) {
@@ -256,18 +255,18 @@ impl World {
                     self.oracles.stepped(self.now_ns, node, &process.replica);
                 }
                 self.trace.mark(self.now_ns, node, "starts");
-                self.plan_tick(node);
+                self.schedule_tick(node);
             }
             Err(cause) => self.exited(node, cause),
         }
     }
 
-    fn plan_tick(&mut self, node: usize) {
-        let life = self.nodes[node].lives;
-        self.plan_in(self.tick_ns(), Event::Tick { node, life });
+    fn schedule_tick(&mut self, node: usize) {
+        let incarnation = self.nodes[node].incarnation;
+        self.schedule_in(self.tick_ns(), Event::Tick { node, incarnation });
     }
 
-    /// As the server's loop: a quarter of the heartbeat interval.
+    /// Returns the tick interval: a quarter of the heartbeat interval, as in the server.
     fn tick_ns(&self) -> u64 {
         (self.raft.heartbeat_interval_ms / 4).max(1) * MILLISECOND
     }
@@ -276,22 +275,22 @@ impl World {
         self.raft.election_timeout_ms.saturating_mul(MILLISECOND)
     }
 
-    /// Something arrives at a process, which will look at it soon.
-    pub(crate) fn put_in(&mut self, node: usize, input: ReplicaInput) {
+    /// Adds an input to a process's inbox and wakes the process.
+    pub(crate) fn enqueue(&mut self, node: usize, input: ReplicaInput) {
         if let Some(process) = &mut self.nodes[node].process {
             process.inbox.push(input);
             self.wake(node);
         }
     }
 
-    /// A process looks at what has arrived, and at its clock.
+    /// Schedules a step of the process, unless one is already scheduled.
     pub(crate) fn wake(&mut self, node: usize) {
         let machine = &mut self.nodes[node];
-        let life = machine.lives;
+        let incarnation = machine.incarnation;
         let Some(process) = machine.process.as_mut().filter(|process| !process.is_awake) else { return };
         process.is_awake = true;
         let after_ns = duration_ns(self.config.simulation.wake_up_us, 1_000, &mut self.rng);
-        self.plan_in(after_ns, Event::Wake { node, life });
+        self.schedule_in(after_ns, Event::Wake { node, incarnation });
     }
 
     fn step(&mut self, node: usize) {
@@ -301,21 +300,21 @@ impl World {
                 if let Some(process) = &self.nodes[node].process {
                     self.oracles.stepped(self.now_ns, node, &process.replica);
                 }
-                self.carry_out(node, outputs);
+                self.execute(node, outputs);
             }
         }
     }
 
-    /// Carries out what a step wants done; a fault that waited for such a moment is injected somewhere in between.
-    fn carry_out(&mut self, node: usize, outputs: Vec<ReplicaOutput>) {
+    /// Executes the outputs of a step. Pending faults are injected at a random point between them.
+    fn execute(&mut self, node: usize, outputs: Vec<ReplicaOutput>) {
         let pending_faults = if outputs.is_empty() { None } else { self.pending_faults.remove(&node) };
         let Some(pending_faults) = pending_faults else {
-            outputs.into_iter().for_each(|output| self.do_output(node, output));
+            outputs.into_iter().for_each(|output| self.execute_output(node, output));
             return;
         };
         let done = if self.is_exact { 0 } else { self.rng.random_range(0..=outputs.len()) };
         let mut outputs = outputs.into_iter();
-        outputs.by_ref().take(done).for_each(|output| self.do_output(node, output));
+        outputs.by_ref().take(done).for_each(|output| self.execute_output(node, output));
         if let Some(process) = &mut self.nodes[node].process {
             process.rest = outputs.collect();
         }
@@ -323,35 +322,35 @@ impl World {
             self.inject(fault, node, process_fault);
         }
         if self.nodes[node].is_running() {
-            self.go_on(node);
+            self.finish_step(node);
         }
     }
 
-    fn go_on(&mut self, node: usize) {
+    fn finish_step(&mut self, node: usize) {
         let rest = self.nodes[node].process.as_mut().map(|process| std::mem::take(&mut process.rest));
-        self.carry_out(node, rest.unwrap_or_default());
+        self.execute(node, rest.unwrap_or_default());
     }
 
-    /// A process goes on after a stop. What has arrived in that time is in its queue when it first looks, as in the server.
+    /// Resumes a paused process. As in the server, everything that arrived during the pause is queued before its next step.
     pub(crate) fn resume(&mut self, node: usize) {
-        self.go_on(node);
+        self.finish_step(node);
         let held = self.held.remove(&node).unwrap_or_default();
         let (checks, arrivals): (Vec<_>, Vec<_>) =
             held.into_iter().partition(|event| matches!(event, Event::Tick { .. } | Event::Wake { .. }));
         for event in arrivals.into_iter().chain(checks) {
-            self.plan_in(0, event);
+            self.schedule_in(0, event);
         }
     }
 
-    fn do_output(&mut self, node: usize, output: ReplicaOutput) {
+    fn execute_output(&mut self, node: usize, output: ReplicaOutput) {
         let now_ns = self.now_ns;
-        let life = self.nodes[node].lives;
+        let incarnation = self.nodes[node].incarnation;
         let Some(process) = &mut self.nodes[node].process else { return };
         match output {
             ReplicaOutput::Persist(batch) => {
                 self.oracles.persisting(now_ns, node, &process.replica, &batch);
                 if process.persist(batch) {
-                    self.plan_write(node);
+                    self.schedule_write(node);
                 }
             }
             ReplicaOutput::CompactLog { up_to } => {
@@ -369,7 +368,7 @@ impl World {
                 }
                 process.jobs.push_back(job);
                 if process.jobs.len() == 1 {
-                    self.plan_work(node, life);
+                    self.schedule_snapshot_job(node, incarnation);
                 }
             }
             ReplicaOutput::Send(message) => {
@@ -377,7 +376,7 @@ impl World {
                 self.send(node, message);
             }
             ReplicaOutput::Answer { token, reply } => match process.waiting.remove(&token) {
-                Some(asker) => self.answer(node, asker, reply),
+                Some(requester) => self.answer(node, requester, reply),
                 None => self.answer_operator(node, &reply),
             },
             ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms } => {
@@ -386,8 +385,8 @@ impl World {
                     self.oracles.answered_under_lease(now_ns, node, &status);
                 }
                 let process = self.nodes[node].process.as_mut();
-                if let Some(asker) = process.and_then(|process| process.waiting.remove(&token)) {
-                    self.answer(node, asker, if is_valid { reply } else { Reply::lease_is_over() });
+                if let Some(requester) = process.and_then(|process| process.waiting.remove(&token)) {
+                    self.answer(node, requester, if is_valid { reply } else { Reply::lease_is_over() });
                 }
             }
             ReplicaOutput::RoleChanged { term, role, .. } => {
@@ -396,7 +395,7 @@ impl World {
                     let name = self.nodes[node].name.clone();
                     self.record(Observation::Leader { node: name, term: term.0 }.draft());
                     if self.operator.is_active {
-                        // Before it has committed anything, when it must refuse.
+                        // A new leader has not committed anything yet, so it must reject these.
                         self.request_changes(node);
                     }
                 }
@@ -412,7 +411,7 @@ impl World {
     fn invariant_broken(&mut self, node: usize, what: String) {
         let name = self.nodes[node].name.clone();
         self.record(Observation::Invariant { node: name, what: what.clone() }.draft());
-        // As the server does: with a defect switched on it goes on.
+        // Like the server, keep running if a defect is enabled.
         if self.config.defect.is_empty() {
             self.exited(node, ExitCause { status: "broken invariant", may_be_disk: false, detail: what });
         }
@@ -430,7 +429,7 @@ impl World {
         self.transmit(node, to, message, number);
     }
 
-    /// The messages of a link that have waited go on, and later ones do not wait.
+    /// Sends the messages held on a link, and stops holding new ones.
     pub(crate) fn release_link(&mut self, from: usize, to: usize) {
         for (message, number) in self.held_links.remove(&(from, to)).unwrap_or_default() {
             self.transmit(from, to, message, number);
@@ -440,18 +439,18 @@ impl World {
     fn transmit(&mut self, node: usize, to: usize, message: Message, number: u64) {
         let arrivals = self.network.deliver(self.now_ns, node, to, size_bytes(&message));
         for (message, at_ns) in std::iter::repeat_n(message, arrivals.len()).zip(arrivals) {
-            self.agenda.plan(at_ns, Event::Arrive { message, number });
+            self.event_queue.push(at_ns, Event::Arrive { message, number });
         }
     }
 
-    fn plan_write(&mut self, node: usize) {
-        let life = self.nodes[node].lives;
+    fn schedule_write(&mut self, node: usize) {
+        let incarnation = self.nodes[node].incarnation;
         let takes_ns = duration_ns(self.config.simulation.log_write_us, 1_000, &mut self.rng);
         let takes_ns = takes_ns + self.nodes[node].slow_sync_ns;
-        self.plan_in(takes_ns, Event::Written { node, life });
+        self.schedule_in(takes_ns, Event::WriteDone { node, incarnation });
     }
 
-    fn written(&mut self, node: usize) {
+    fn on_write_done(&mut self, node: usize) {
         let Some(process) = &mut self.nodes[node].process else { return };
         match process.end_write() {
             Err(cause) => self.exited(node, cause),
@@ -462,20 +461,20 @@ impl World {
                 }
                 self.wake(node);
                 if again {
-                    self.plan_write(node);
+                    self.schedule_write(node);
                 }
             }
         }
     }
 
-    fn plan_work(&mut self, node: usize, life: u64) {
+    fn schedule_snapshot_job(&mut self, node: usize, incarnation: u64) {
         let takes_ns = duration_ns(self.config.simulation.snapshot_us, 1_000, &mut self.rng);
-        self.plan_in(takes_ns, Event::Worked { node, life });
+        self.schedule_in(takes_ns, Event::SnapshotJobDone { node, incarnation });
     }
 
-    fn worked(&mut self, node: usize) {
+    fn on_snapshot_job_done(&mut self, node: usize) {
         let id = self.nodes[node].id();
-        let life = self.nodes[node].lives;
+        let incarnation = self.nodes[node].incarnation;
         let Some(process) = &mut self.nodes[node].process else { return };
         match process.end_job(id) {
             Err(cause) => self.exited(node, cause),
@@ -485,72 +484,72 @@ impl World {
                     if let SnapshotEvent::Taken(snapshot) | SnapshotEvent::Received(snapshot, _) = &event {
                         self.oracles.durability.snapshot_durable(node, snapshot.index());
                     }
-                    self.put_in(node, ReplicaInput::Snapshot(event));
+                    self.enqueue(node, ReplicaInput::Snapshot(event));
                 }
                 if again {
-                    self.plan_work(node, life);
+                    self.schedule_snapshot_job(node, incarnation);
                 }
             }
         }
     }
 
-    fn asked(&mut self, node: usize, asker: Asker, attempt: Attempt) {
+    fn on_request(&mut self, node: usize, requester: Requester, attempt: Attempt) {
         if self.nodes[node].process.is_none() {
             let detail = format!("no process listens on {}", self.addresses[node]);
-            self.reply(node, asker, Reply::Failed { error: AttemptError::CannotConnect, detail });
+            self.reply(node, requester, Reply::Failed { error: AttemptError::CannotConnect, detail });
             return;
         }
-        if !self.nodes[node].stopped_by.is_empty() {
-            self.held.entry(node).or_default().push(Event::Ask { node, asker, attempt });
+        if !self.nodes[node].paused_by.is_empty() {
+            self.held.entry(node).or_default().push(Event::Request { node, requester, attempt });
             return;
         }
         if let Some(process) = &mut self.nodes[node].process {
-            process.ask(asker, attempt.body);
+            process.ask(requester, attempt.body);
             self.wake(node);
         }
     }
 
-    fn answer(&mut self, node: usize, asker: Asker, reply: Reply) {
+    fn answer(&mut self, node: usize, requester: Requester, reply: Reply) {
         if let Reply::Ok(Success::Written(written)) = &reply {
             self.oracles.acknowledged(self.now_ns, node, written.index);
         }
-        self.reply(node, asker, reply.with_address(|leader| Some(address_of(leader))));
+        self.reply(node, requester, reply.with_address(|leader| Some(address_of(leader))));
     }
 
-    fn reply(&mut self, node: usize, asker: Asker, reply: Reply) {
+    fn reply(&mut self, node: usize, requester: Requester, reply: Reply) {
         let clients = self.nodes.len();
-        if self.lost_replies.remove(&asker.client) || self.network.loses(node, clients) {
-            return self.trace.called((self.now_ns, None), asker.client, node, Some(&reply));
+        if self.lost_replies.remove(&requester.client) || self.network.loses(node, clients) {
+            return self.trace.called((self.now_ns, None), requester.client, node, Some(&reply));
         }
         let after_ns = self.network.latency_ns();
-        self.trace.called((self.now_ns, Some(self.now_ns + after_ns)), asker.client, node, Some(&reply));
-        let Asker { client, generation, request, .. } = asker;
-        self.plan_in(after_ns, Event::Reply { client, generation, request, reply });
+        self.trace.called((self.now_ns, Some(self.now_ns + after_ns)), requester.client, node, Some(&reply));
+        let Requester { client, generation, request, .. } = requester;
+        self.schedule_in(after_ns, Event::Reply { client, generation, request, reply });
     }
 
     pub(crate) fn ask(&mut self, client: usize, attempt: Attempt) {
         let generation = self.clients[client].generation;
-        let asker = Asker { client, generation, request: attempt.request };
+        let requester = Requester { client, generation, request: attempt.request };
         let clients = self.nodes.len();
         if self.network.loses(clients, attempt.node) {
             return self.trace.called((self.now_ns, None), client, attempt.node, None);
         }
         let after_ns = self.network.latency_ns();
         self.trace.called((self.now_ns, Some(self.now_ns + after_ns)), client, attempt.node, None);
-        self.plan_in(after_ns, Event::Ask { node: attempt.node, asker, attempt });
+        self.schedule_in(after_ns, Event::Request { node: attempt.node, requester, attempt });
     }
 
-    /// The process on a node is ended; those who waited for it learn that their connection is gone.
+    /// Kills the process on `node`, optionally with a power loss. Its waiting clients see their connections close.
     pub(crate) fn kill(&mut self, node: usize, power: Option<PowerLoss>) {
         let (rng, is_exact) = (&mut self.rng, self.is_exact);
         let mut choose = |limit: u64| if is_exact { 0 } else { rng.random_range(0..=limit) };
-        let askers = self.nodes[node].kill(&mut choose);
+        let requesters = self.nodes[node].kill(&mut choose);
         if let Some(loss) = power {
-            // Of what was on its way, everything or nothing as often as a part: with equal chances for every length, a write that has
-            // its length but not all its blocks would hardly ever be seen.
+            // Keep all or none of an unsynced write as often as a part of it. With uniformly random lengths, a write that has its
+            // full length but lacks some blocks would almost never occur.
             self.nodes[node].disk.lose_power(&mut |limit| match loss {
                 PowerLoss::Everything => 0,
-                // The disk asks so of each block of a prefix, of which 0 is a hole.
+                // The disk passes this limit for each block of the surviving prefix, where 0 would mean a hole.
                 PowerLoss::Torn if limit == SimulatedDisk::HOLE_LIMIT => limit,
                 PowerLoss::Torn | PowerLoss::Reordered => match choose(3) {
                     0 => 0,
@@ -561,9 +560,9 @@ impl World {
         }
         self.held.remove(&node);
         self.pending_faults.remove(&node);
-        for asker in askers {
+        for requester in requesters {
             let detail = format!("{} closed the connection", self.addresses[node]);
-            self.reply(node, asker, Reply::Failed { error: AttemptError::ConnectionLost, detail });
+            self.reply(node, requester, Reply::Failed { error: AttemptError::ConnectionLost, detail });
         }
     }
 
@@ -587,17 +586,17 @@ impl World {
         !self.oracles.violations.is_empty()
     }
 
-    /// What the process on a node says of itself, if one runs.
+    /// Returns the Raft status of `node`, or `None` if it is down.
     pub(crate) fn status_of(&self, node: usize) -> Option<Status> {
         Some(self.nodes[node].process.as_ref()?.replica.raft().status())
     }
 
-    /// The same of all nodes on which a process runs, with their positions.
+    /// Returns the index and Raft status of every node that has a process.
     pub(crate) fn statuses(&self) -> impl Iterator<Item = (usize, Status)> {
         (0..self.nodes.len()).filter_map(move |node| Some((node, self.status_of(node)?)))
     }
 
-    /// The nodes that consider themselves the leader, with the terms that they lead, the newest first.
+    /// Returns the term and index of each node that considers itself leader, newest term first.
     pub(crate) fn leading(&self) -> Vec<(Term, usize)> {
         let leaders = self.statuses().filter(|(_, status)| status.role == Role::Leader);
         let mut leading: Vec<_> = leaders.map(|(node, status)| (status.term, node)).collect();
@@ -606,10 +605,11 @@ impl World {
     }
 }
 
-/// A node that comes back as a new member gets a new id, above all that were in use: n3 is member 3, then 1003. There are never so many nodes.
+/// Step between the member IDs of one node. A node that rejoins gets an ID above all earlier ones: n3 is member 3, then 1003. No
+/// cluster has this many nodes.
 pub(crate) const ID_STEP: u64 = 1_000;
 
-/// The position of the node on which a member runs.
+/// Returns the index of the node that hosts `member`.
 pub(crate) fn position(member: NodeId) -> usize {
     (member.0.saturating_sub(1) % ID_STEP) as usize
 }

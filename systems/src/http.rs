@@ -22,7 +22,7 @@ use labrys_history::Value;
 use labrys_workloads::register::RegisterOp;
 use serde::Deserialize;
 
-use crate::registers::{Response, MAX_REPLY_BYTES, RegisterProtocol, decode, tcp};
+use crate::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp};
 
 pub const NAME: &str = "http";
 
@@ -168,11 +168,16 @@ impl Http {
         body: &[u8],
     ) -> Result<Response, String> {
         let meaning = self.statuses.get(status.as_str()).copied().unwrap_or_else(|| default_meaning(status));
-        let detail = format!("{status}: {}", String::from_utf8_lossy(&body[..body.len().min(MAX_QUOTED_BYTES)]).trim());
+        let detail = format!(
+            "{status}: {}",
+            String::from_utf8_lossy(&body[..body.len().min(MAX_QUOTED_BYTES)]).trim()
+        );
         match (meaning, op) {
-            (Meaning::Ok, RegisterOp::Read) if body.is_empty() && !is_delimited(status, headers) => Err(format!(
-                "{status} without a body and without `Content-Length`: the connection may have been cut"
-            )),
+            (Meaning::Ok, RegisterOp::Read) if body.is_empty() && !is_delimited(status, headers) => {
+                Err(format!(
+                    "{status} without a body and without `Content-Length`: the connection may have been cut"
+                ))
+            }
             (Meaning::Ok, RegisterOp::Read) => self.value_in(body).map(Response::Done),
             (Meaning::Ok, _) | (Meaning::Missing, RegisterOp::Read) => Ok(Response::Done(Value::Nil)),
             (Meaning::PreconditionFailed, RegisterOp::CompareAndSet { .. }) => Ok(Response::Mismatch),
@@ -216,8 +221,8 @@ fn location(headers: &HeaderMap) -> Option<String> {
 mod tests {
     use super::*;
     use crate::loopback::{
-        REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_prefixes, ends, node, unused_address, outcomes,
-        outcomes_at,
+        REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_prefixes, ends, node, outcomes,
+        outcomes_at, unused_address,
     };
 
     const SETTINGS: &str =

@@ -210,7 +210,8 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     }
     let mut options = options.or(system.description.defaults.clone());
     system.description.register_secrets(&options)?;
-    let randomizes_faults = options.swarm == Some(true) && options.nemesis.is_none() && options.faults.is_none();
+    let randomizes_faults =
+        options.swarm == Some(true) && options.nemesis.is_none() && options.faults.is_none();
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(options.testbed.as_deref().unwrap_or(NETNS));
@@ -251,7 +252,10 @@ mod tests {
         for name in names() {
             let system = find(name).unwrap_or_else(|error| panic!("{error}"));
             assert!(system.description.install.is_some(), "{name}");
-            assert!(DIRECTORIES.get_file(Path::new(name).join("README.md")).is_some(), "{name} has no README");
+            assert!(
+                DIRECTORIES.get_file(Path::new(name).join("README.md")).is_some(),
+                "{name} has no README"
+            );
         }
     }
 
@@ -305,7 +309,9 @@ mod tests {
             ("labrys-store", "bank", "parallel-snapshot-isolation"),
         ] {
             let error = resolved(system, workload, level).expect_err(level);
-            let expected = format!("--consistency: the client of `{system}` does not implement `{level}`. Use snapshot-isolation, ");
+            let expected = format!(
+                "--consistency: the client of `{system}` does not implement `{level}`. Use snapshot-isolation, "
+            );
             assert!(error.starts_with(&expected), "{error}");
         }
         for (system, workload, level, canonical) in [

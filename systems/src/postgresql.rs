@@ -18,7 +18,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::registers::{Response, MAX_REPLY_BYTES, RegisterProtocol, decode, tcp};
+use crate::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp};
 
 pub const NAME: &str = "postgresql";
 
@@ -255,8 +255,8 @@ async fn receive(connection: &mut Connection) -> Result<(u8, Vec<u8>), String> {
 mod tests {
     use super::*;
     use crate::loopback::{
-        self, REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, assert_prefixes, ends, node, unused_address, outcomes,
-        outcomes_at,
+        self, REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, assert_prefixes, ends, node, outcomes,
+        outcomes_at, unused_address,
     };
 
     fn messages(messages: &[(u8, &str)]) -> Vec<u8> {
@@ -347,7 +347,10 @@ mod tests {
         let own = unused_address().await;
         for (reads, expected) in [("primary", "ok nil"), ("own", "fail [:cannot-connect")] {
             let settings = format!("primary = '{primary}'\nreads = '{reads}'");
-            assert_prefixes(&outcomes_at::<PostgreSql>(&settings, &own).await, [expected, "ok 1", "ok [1 2]"]);
+            assert_prefixes(
+                &outcomes_at::<PostgreSql>(&settings, &own).await,
+                [expected, "ok 1", "ok [1 2]"],
+            );
         }
     }
 }

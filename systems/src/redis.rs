@@ -18,7 +18,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::registers::{Response, MAX_REPLY_BYTES, RegisterProtocol, decode, tcp};
+use crate::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp};
 
 pub const NAME: &str = "redis";
 
@@ -186,8 +186,8 @@ fn length(head: &str) -> Result<usize, String> {
 mod tests {
     use super::*;
     use crate::loopback::{
-        REFUSED, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_prefixes, ends, node, unused_address, outcomes,
-        outcomes_at,
+        REFUSED, TIMED_OUT, UNKNOWN, UNSENT, answers, assert_prefixes, ends, node, outcomes, outcomes_at,
+        unused_address,
     };
 
     #[tokio::test]

@@ -162,7 +162,9 @@ struct RegisterClient<P: RegisterProtocol> {
 impl<P: RegisterProtocol> Client for RegisterClient<P> {
     async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome {
         let fail = |error| Outcome::Fail { error };
-        let Some(parsed) = RegisterOp::parse(op) else { return fail(Value::keyword("unsupported-operation")) };
+        let Some(parsed) = RegisterOp::parse(op) else {
+            return fail(Value::keyword("unsupported-operation"));
+        };
         let key = op.key.as_ref().map_or_else(String::new, Value::to_string);
         let (is_read, mut is_sent) = (parsed == RegisterOp::Read, false);
         let answer = tokio::time::timeout(timeout, self.perform(&key, &parsed, &mut is_sent)).await;
@@ -172,7 +174,9 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
             }
             Ok(Ok(Response::Mismatch)) => return fail(Value::keyword(PRECONDITION_FAILED)),
             Ok(Ok(Response::Unsupported)) => return fail(Value::keyword("unsupported-operation")),
-            Ok(Ok(Response::Refused(why) | Response::Redirected(why))) => return fail(error("refused", &why)),
+            Ok(Ok(Response::Refused(why) | Response::Redirected(why))) => {
+                return fail(error("refused", &why));
+            }
             Ok(Err(why)) => error(if is_sent { "no-answer" } else { "cannot-connect" }, &why),
             Err(_) => Value::keyword("timeout"),
         };

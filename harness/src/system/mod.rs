@@ -164,23 +164,33 @@ impl System {
         let workload = labrys_workloads::entry(&config.workload).map_err(|error| error.to_string())?;
         let requested = config.consistency_level();
         let is_checked = DataModel::named(workload.model).is_some();
-        if workload.name == labrys_workloads::sessions::NAME || (!is_checked && requested == Level::default()) {
+        if workload.name == labrys_workloads::sessions::NAME || (!is_checked && requested == Level::default())
+        {
             return Ok(());
         }
-        let listed: Vec<Level> = self.description.consistency.iter().filter_map(|name| Level::named(name)).collect();
-        let is_implemented = |level: &Level| listed.iter().any(|listed| base_level(*listed) == base_level(*level));
+        let listed: Vec<Level> =
+            self.description.consistency.iter().filter_map(|name| Level::named(name)).collect();
+        let is_implemented =
+            |level: &Level| listed.iter().any(|listed| base_level(*listed) == base_level(*level));
         if listed.is_empty() || is_implemented(&requested) {
             return Ok(());
         }
         let implemented: Vec<&str> = Level::all().filter(is_implemented).map(Level::name).collect();
-        Err(format!("the client of `{}` does not implement `{requested}`. Use {}", self.name, implemented.join(", ")))
+        Err(format!(
+            "the client of `{}` does not implement `{requested}`. Use {}",
+            self.name,
+            implemented.join(", ")
+        ))
     }
 }
 
 /// Returns the name of `level` without its session or real-time guarantee. Those change what is checked, not what a client requests.
 fn base_level(level: Level) -> &'static str {
     let name = level.name();
-    ["strong-session-", "strong-", "strict-"].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
+    ["strong-session-", "strong-", "strict-"]
+        .iter()
+        .find_map(|prefix| name.strip_prefix(prefix))
+        .unwrap_or(name)
 }
 
 /// Returns whether a fault kind needs the description's `commands`.

@@ -1,4 +1,4 @@
-//! [`Cluster`]: what each node does with each input, computed once.
+//! Memoized node transitions: each (node state, input) pair is computed once.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,24 +12,24 @@ use labrys_store::raft::{
 };
 use rustc_hash::FxBuildHasher;
 
-use super::state::MOST_NODES;
+use super::state::MAX_NODES;
 use crate::trace::label_of;
 
 const ELECTION_TIMEOUT_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Happening {
+pub(super) enum Stimulus {
     Timeout,
     Receive(u32),
     Restart,
 }
 
-impl fmt::Display for Happening {
+impl fmt::Display for Stimulus {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Happening::Timeout => "election timeout",
-            Happening::Receive(_) => "a message",
-            Happening::Restart => "restart",
+            Stimulus::Timeout => "election timeout",
+            Stimulus::Receive(_) => "a message",
+            Stimulus::Restart => "restart",
         })
     }
 }
@@ -38,11 +38,11 @@ impl fmt::Display for Happening {
 pub(super) struct Outcome {
     pub node: u32,
     pub sent: Vec<(usize, u32)>,
-    /// What the core itself found broken.
+    /// An invariant violation that the Raft core reported itself.
     pub broken: Option<String>,
 }
 
-/// What the properties are about.
+/// The part of a node's state that the properties refer to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct View {
     pub leads: bool,
@@ -66,24 +66,24 @@ impl fmt::Display for View {
     }
 }
 
-struct Local {
+struct NodeState {
     node: Node,
     now_ms: u64,
     view: View,
 }
 
-/// All states of nodes and all messages that have come up, each with a number.
+/// Interns all node states and messages seen so far.
 #[derive(Default)]
 pub(super) struct Cluster {
     nodes: usize,
     defects: Defects,
-    locals: Vec<Local>,
+    node_states: Vec<NodeState>,
     by_fingerprint: HashMap<(u64, u64), u32, FxBuildHasher>,
     messages: Vec<Message>,
     by_message: HashMap<Message, u32, FxBuildHasher>,
-    outcomes: HashMap<(u32, Happening), Rc<Outcome>, FxBuildHasher>,
-    /// The states of the nodes in the beginning.
-    pub first: [u32; MOST_NODES],
+    outcomes: HashMap<(u32, Stimulus), Rc<Outcome>, FxBuildHasher>,
+    /// The initial state of each node.
+    pub first: [u32; MAX_NODES],
 }
 
 impl Cluster {
@@ -113,58 +113,58 @@ impl Cluster {
         }
     }
 
-    /// How many states of nodes and how many messages there are.
+    /// Returns the number of distinct node states and of distinct messages.
     pub fn sizes(&self) -> (usize, usize) {
-        (self.locals.len(), self.messages.len())
+        (self.node_states.len(), self.messages.len())
     }
 
     pub fn view(&self, node: u32) -> &View {
-        &self.locals[node as usize].view
+        &self.node_states[node as usize].view
     }
 
     pub fn label(&self, message: u32) -> String {
         self.messages.get(message as usize).map(label_of).unwrap_or_default()
     }
 
-    /// Whether a message is an answer that a node in this state, or in any later one, does nothing with.
+    /// Returns whether `message` is a reply that has no effect on a node in this state or any later one.
     pub fn is_spent(&mut self, message: u32, node: u32) -> bool {
-        let view = &self.locals[node as usize].view;
+        let view = &self.node_states[node as usize].view;
         let Message { term, body, .. } = &self.messages[message as usize];
         let is_late = term.0 < u64::from(view.term) || (term.0 == u64::from(view.term) && !view.leads);
         match body {
             MessageBody::AppendReply { .. } if is_late => true,
-            // What votes do in their term they do once, and what is acknowledged stays so.
+            // A vote counts only once in its term, and acknowledgements are monotonic.
             MessageBody::VoteReply { .. } | MessageBody::AppendReply { outcome: Ok(_), .. } => {
-                let outcome = self.step(node, Happening::Receive(message));
+                let outcome = self.step(node, Stimulus::Receive(message));
                 outcome.node == node && outcome.sent.is_empty() && outcome.broken.is_none()
             }
             _ => false,
         }
     }
 
-    pub fn step(&mut self, node: u32, happening: Happening) -> Rc<Outcome> {
-        if let Some(known) = self.outcomes.get(&(node, happening)) {
+    pub fn step(&mut self, node: u32, stimulus: Stimulus) -> Rc<Outcome> {
+        if let Some(known) = self.outcomes.get(&(node, stimulus)) {
             return Rc::clone(known);
         }
-        let outcome = Rc::new(self.compute(node, happening));
-        self.outcomes.insert((node, happening), Rc::clone(&outcome));
+        let outcome = Rc::new(self.compute(node, stimulus));
+        self.outcomes.insert((node, stimulus), Rc::clone(&outcome));
         outcome
     }
 
-    fn compute(&mut self, node: u32, happening: Happening) -> Outcome {
-        let Local { node, now_ms, .. } = &self.locals[node as usize];
+    fn compute(&mut self, node: u32, stimulus: Stimulus) -> Outcome {
+        let NodeState { node, now_ms, .. } = &self.node_states[node as usize];
         let (mut node, mut now_ms) = (node.clone(), *now_ms);
         let mut inputs = VecDeque::new();
-        match happening {
-            Happening::Timeout => {
-                // No node waits for as long.
+        match stimulus {
+            Stimulus::Timeout => {
+                // Longer than any randomized election timeout.
                 now_ms += 3 * ELECTION_TIMEOUT_MS;
                 inputs.push_back(Input::Tick { now_ms });
             }
-            Happening::Receive(message) => {
+            Stimulus::Receive(message) => {
                 inputs.push_back(Input::Receive(self.messages[message as usize].clone()))
             }
-            Happening::Restart => {
+            Stimulus::Restart => {
                 let config = self.config(node.status().id.0);
                 if let Ok(started) = Node::new(config, recovered(&node), now_ms) {
                     node = started;
@@ -184,17 +184,17 @@ impl Cluster {
                     }
                     Effect::Send(message) => sent.push(message),
                     Effect::InvariantBroken { what } => broken = Some(what),
-                    // For logs and operators; snapshots, reads and transfers do not come up.
+                    // The rest are informational, or concern snapshots, reads and transfers, which do not occur here.
                     _ => {}
                 }
             }
         }
-        let sent = sent.into_iter().map(|message| (message.to.0 as usize - 1, self.number_message(message)));
+        let sent = sent.into_iter().map(|message| (message.to.0 as usize - 1, self.intern_message(message)));
         let sent = sent.collect();
         Outcome { node: self.number(node, now_ms), sent, broken }
     }
 
-    fn number_message(&mut self, message: Message) -> u32 {
+    fn intern_message(&mut self, message: Message) -> u32 {
         let messages = &mut self.messages;
         *self.by_message.entry(message).or_insert_with_key(|message| {
             messages.push(message.clone());
@@ -210,16 +210,16 @@ impl Cluster {
             hasher.finish()
         };
         let fingerprint = (half(1), half(2));
-        let locals = &mut self.locals;
+        let node_states = &mut self.node_states;
         *self.by_fingerprint.entry(fingerprint).or_insert_with(|| {
             let view = view_of(&node);
-            locals.push(Local { node, now_ms, view });
-            locals.len() as u32 - 1
+            node_states.push(NodeState { node, now_ms, view });
+            node_states.len() as u32 - 1
         })
     }
 }
 
-/// What is on the disk of a node whose writes are durable at the end of each step.
+/// Returns the disk state of a node whose writes are durable at the end of each step.
 fn recovered(node: &Node) -> Recovered {
     let hard_state: HardState = node.hard_state();
     let entries = (1..=node.status().last_index.0).filter_map(|index| node.entry(LogIndex(index)).cloned());

@@ -1,37 +1,37 @@
-//! Exhaustive exploration: every state that a tiny cluster of Raft cores can reach within bounds, breadth first, so that the way to a
-//! violation is a shortest one. Explicit-state model checking as in *Model Checking* (Clarke, Grumberg, Peled 1999, chapter 2), on the
-//! code that runs and not on a model of it.
+//! Explicit-state model checking (Clarke, Grumberg and Peled, *Model Checking*, 1999, chapter 2) of the real Raft core, not of a
+//! model of it. Visits every state that a tiny cluster can reach within given bounds. The search is breadth-first, so a
+//! counterexample is a shortest one.
 //!
 //! # What is explored
 //!
-//! Nodes of [`labrys_store::raft`], each with its network and its disk as follows. At every moment
-//! - a node that does not lead may have its election timeout (so clocks may differ without bounds, and pauses are of any length);
-//! - a message may arrive, be it the next one or not: links hold one message per direction, and a newer one takes the place of an older
-//!   one that has not arrived, which is lost. What never arrives is lost as well, so cuts of any kind and length are covered; what is
-//!   not covered is that a message arrives twice, or after a later one of the same link;
-//! - while [`Bounds::restarts`] last, a node may be ended and start again from its disk. What a step writes is durable at its end, all
-//!   or nothing: damage done by torn or unsynced writes is the simulator's affair, not this one's.
+//! The nodes are [`labrys_store::raft`] cores. In every state:
+//! - Any non-leader may time out. This covers unbounded clock skew and pauses of any length.
+//! - Any in-flight message may be delivered. A link holds one message per direction, and a newer message replaces an undelivered
+//!   one. A message may also never be delivered, which covers partitions of any shape and length. Duplication and reordering
+//!   within a link are not covered.
+//! - A node may restart from its disk, up to [`Bounds::restarts`] times. A step's writes are atomic and durable when it ends;
+//!   torn and unsynced writes are left to the simulator.
 //!
-//! Clients do nothing: entries are those with which leaders open their terms. Leaders send no heartbeats after the first ones. There is
-//! no pre-vote and no check-quorum, as in section 5 of the Raft paper, and one entry per message.
+//! There are no clients: the only entries are the no-ops that start each term. Leaders send no heartbeats after the first.
+//! Pre-vote and check-quorum are off, as in section 5 of the Raft paper, and a message carries at most one entry.
 //!
-//! # Why it ends, and what it proves
+//! # Termination and soundness
 //!
-//! Only a timeout raises a term, and none does beyond [`Bounds::highest_term`]; so terms, logs and messages are finite, and so are the
-//! states. If no state is left that was not looked at ([`Explored::is_complete`]), the properties hold in *every* state that can be
-//! reached so; with a limit on the depth, in every state that takes no more steps than that. States of nodes are told apart by 128 bits
-//! of [`labrys_store::raft::Node::fingerprint`], so that two different ones are taken for one with a probability of n²/2¹²⁹ for n of them
-//! (some thousands); states of the cluster are compared in full.
+//! Only a timeout creates a new term, and never one above [`Bounds::highest_term`]. Terms, logs, messages and hence states are
+//! therefore finite. If the search finishes ([`Explored::is_complete`]), the properties hold in *every* reachable state; with a
+//! depth limit, in every state up to that depth. Node states are identified by 128 bits of
+//! [`labrys_store::raft::Node::fingerprint`], so the probability of a collision among n of them (a few thousand) is n²/2¹²⁹.
+//! Cluster states are compared in full.
 //!
-//! Nodes are equal but for their numbers, and timeouts do not depend on these, so that the first one to time out is n1 without loss of
-//! generality. An answer that its receiver can do nothing with, now or later, is taken off its link: one of an earlier term, a vote that
-//! was counted or comes to somebody who is not a candidate any more, an acknowledgement that says nothing new; unless a defect
-//! has old answers heeded.
+//! Two reductions apply. Nodes are symmetric and timeouts do not depend on IDs, so n1 times out first without loss of generality.
+//! And a reply that can never affect its receiver is removed from its link: one from an earlier term, a vote that was already
+//! counted or whose receiver is no longer a candidate, or a redundant acknowledgement. The second reduction is disabled for
+//! defects that act on stale replies.
 //!
 //! # Complexity
 //!
-//! O(states × actions) look-ups: what a node does with an input is computed once for each of its states (some thousands), whatever the
-//! rest of the cluster looks like. About 100 bytes per state.
+//! O(states × actions) lookups. Transitions are memoized per node state (a few thousand), independently of the rest of the
+//! cluster. About 100 bytes per state.
 
 mod cluster;
 mod properties;
@@ -45,26 +45,26 @@ pub use labrys_store::raft::{Defect, Defects};
 use rustc_hash::FxBuildHasher;
 use serde::Serialize;
 
-use self::cluster::{Cluster, Happening};
-use self::state::{Action, MOST_NODES, MOST_TERMS, State};
+use self::cluster::{Cluster, Stimulus};
+use self::state::{Action, MAX_NODES, MAX_TERMS, State};
 use crate::trace::{Trace, TracedMark, TracedMessage};
 
-/// How far is looked.
+/// Bounds of an exploration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// How many nodes: 2 or 3.
+    /// Number of nodes: 2 or 3.
     pub nodes: usize,
-    /// Whether it begins when n1 leads term 1 by the vote of n2, and what it has sent is on its way; else when all start.
+    /// Whether to start with n1 elected by n2 in term 1 and its first messages in flight, rather than with fresh nodes.
     pub from_leader: bool,
-    /// No node campaigns for a term above this one; from 1 to 7.
+    /// Highest term in which a node may campaign, from 1 to 7.
     pub highest_term: u64,
-    /// No more steps than these from the beginning.
+    /// Maximum number of steps from the initial state.
     pub depth: usize,
-    /// No more election timeouts than these in a run; `None`: as many as the terms allow.
+    /// Maximum number of election timeouts per execution. `None` means limited only by the terms.
     pub timeouts: Option<u8>,
-    /// No more restarts than these in a run.
+    /// Maximum number of restarts per execution.
     pub restarts: u8,
-    /// No more states than these: a limit for memory.
+    /// Maximum number of states, which bounds memory use.
     pub states: usize,
 }
 
@@ -82,53 +82,53 @@ impl Default for Bounds {
     }
 }
 
-/// What was seen.
-#[allow(missing_docs, reason = "the names say it")]
+/// The result of an exploration.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Explored {
     pub states: usize,
-    /// Steps from one to another, or to one that was known.
+    /// Number of transitions taken, including those to known states.
     pub transitions: u64,
     pub node_states: usize,
     pub messages: usize,
-    /// How many states are first reached after so many steps, from 0.
+    /// Number of states first reached at each depth, starting at 0.
     pub by_depth: Vec<usize>,
-    /// Whether there is no other state within the bounds on terms and restarts.
+    /// Whether all states within the bounds on terms and restarts were visited.
     pub is_complete: bool,
     pub gave_up: bool,
     pub violation: Option<Found>,
 }
 
-/// A violation, and a shortest way to it.
+/// A violation with a shortest counterexample.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Found {
-    /// Which property, or `node-invariants`: the core itself noticed.
+    /// The violated property, or `node-invariants` if the core reported it itself.
     pub property: String,
-    /// What was seen.
+    /// Description of the violation.
     pub what: String,
-    /// What happened, and what became of the node to which it happened.
+    /// Each step, with the resulting state of its node.
     pub steps: Vec<String>,
-    /// The same as messages, a step a millisecond, for a picture.
+    /// The steps as a message trace, one per millisecond, for a diagram.
     #[serde(skip)]
     pub trace: Trace,
 }
 
-/// Looks at every state within `bounds`, or at those before the first violation. The same every time.
+/// Visits every state within `bounds`, stopping at the first violation. Deterministic.
 pub fn explore(bounds: &Bounds, defects: Defects) -> anyhow::Result<Explored> {
-    search(bounds, defects, heeds_old_answers(defects))
+    search(bounds, defects, acts_on_stale_replies(defects))
 }
 
 fn search(bounds: &Bounds, defects: Defects, keeps_spent: bool) -> anyhow::Result<Explored> {
     let Bounds { nodes, highest_term, .. } = *bounds;
-    ensure!((2..=MOST_NODES).contains(&nodes), "{nodes} nodes cannot be explored: 2 or 3 can");
+    ensure!((2..=MAX_NODES).contains(&nodes), "{nodes} nodes cannot be explored: 2 or 3 can");
     ensure!(
-        (1..=MOST_TERMS as u64).contains(&highest_term),
+        (1..=MAX_TERMS as u64).contains(&highest_term),
         "{highest_term} is not a highest term: use 1 to 7"
     );
     let cluster = Cluster::new(nodes, defects).map_err(anyhow::Error::msg)?;
     let mut first = State::default();
     first.nodes = cluster.first;
-    let mut known = Known::default();
+    let mut known = Visited::default();
     known.insert(first, 0, Action::Restart(0));
     let mut search = Search { bounds, keeps_spent, cluster, known, transitions: 0 };
     if bounds.from_leader {
@@ -157,22 +157,22 @@ fn search(bounds: &Bounds, defects: Defects, keeps_spent: bool) -> anyhow::Resul
     Ok(Explored { states, transitions, node_states, messages, by_depth, is_complete, gave_up, violation })
 }
 
-/// Whether a node with these defects may heed an answer of an earlier term than its own.
-fn heeds_old_answers(defects: Defects) -> bool {
+/// Returns whether a node with these defects may act on a reply from an earlier term.
+fn acts_on_stale_replies(defects: Defects) -> bool {
     [Defect::StaleVoteCounted, Defect::StaleAppendReplyCounted, Defect::VoteNotPersisted]
         .into_iter()
         .any(|defect| defects.has(defect))
 }
 
-/// States that were reached, in the order in which they were, each with how.
+/// Visited states in order of discovery, each with its predecessor and the action taken.
 #[derive(Default)]
-struct Known {
+struct Visited {
     states: Vec<State>,
     from: Vec<(u32, Action)>,
     positions: HashTable<u32>,
 }
 
-impl Known {
+impl Visited {
     fn len(&self) -> usize {
         self.states.len()
     }
@@ -189,8 +189,8 @@ impl Known {
         }
     }
 
-    /// The steps that lead to a state, the first one first.
-    fn way_to(&self, mut position: usize) -> Vec<Action> {
+    /// Returns the actions that lead from the initial state to the state at `position`.
+    fn path_to(&self, mut position: usize) -> Vec<Action> {
         let mut actions = Vec::new();
         while position != 0 {
             let (from, action) = self.from[position];
@@ -202,20 +202,20 @@ impl Known {
     }
 }
 
-/// A property and what was seen.
+/// A property's name and the description of its violation.
 type Violated = (String, String);
 
 struct Search<'a> {
     bounds: &'a Bounds,
-    /// Whether answers that nobody does anything with stay on their links.
+    /// Whether spent replies stay on their links.
     keeps_spent: bool,
     cluster: Cluster,
-    known: Known,
+    known: Visited,
     transitions: u64,
 }
 
 impl Search<'_> {
-    /// n1 asks for votes, n2 gives its one, and the only way goes on from there.
+    /// Takes the fixed steps in which n2 elects n1. The search starts from the resulting state.
     fn elect_first(&mut self) {
         let (from, to) = (0, 1);
         for action in
@@ -229,10 +229,10 @@ impl Search<'_> {
         }
     }
 
-    /// Takes every step from a state; the first one that violates something.
+    /// Takes every enabled action from a state, and returns the first that violates a property.
     fn expand(&mut self, position: usize) -> Option<(usize, Action, Violated)> {
         let state = self.known.states[position];
-        for action in self.possible(&state, position == 0) {
+        for action in self.enabled_actions(&state, position == 0) {
             self.transitions += 1;
             match self.take(&state, action) {
                 Ok(next) => self.known.insert(next, position, action),
@@ -242,7 +242,7 @@ impl Search<'_> {
         None
     }
 
-    fn possible(&self, state: &State, is_first: bool) -> Vec<Action> {
+    fn enabled_actions(&self, state: &State, is_first: bool) -> Vec<Action> {
         let nodes = 0..self.bounds.nodes;
         let mut actions = Vec::new();
         for node in nodes.clone() {
@@ -261,25 +261,25 @@ impl Search<'_> {
         actions
     }
 
-    /// The state after a step, or what it violates.
+    /// Returns the state after `action`, or the violation that it causes.
     fn take(&mut self, state: &State, action: Action) -> Result<State, Violated> {
         let mut next = *state;
         let node = action.node();
-        let happening = match action {
+        let stimulus = match action {
             Action::Timeout(_) => {
                 next.timeouts += u8::from(self.bounds.timeouts.is_some());
-                Happening::Timeout
+                Stimulus::Timeout
             }
             Action::Restart(_) => {
                 next.restarts += 1;
-                Happening::Restart
+                Stimulus::Restart
             }
             Action::Deliver { from, .. } => match next.take_from_link(usize::from(from), node) {
-                Some(message) => Happening::Receive(message),
+                Some(message) => Stimulus::Receive(message),
                 None => return Ok(next),
             },
         };
-        let outcome = self.cluster.step(state.nodes[node], happening);
+        let outcome = self.cluster.step(state.nodes[node], stimulus);
         next.nodes[node] = outcome.node;
         if let Some(what) = &outcome.broken {
             return Err(("node-invariants".to_owned(), format!("n{} says: {what}", node + 1)));
@@ -288,14 +288,14 @@ impl Search<'_> {
             next.put_on_link(node, *to, *message);
         }
         if !self.keeps_spent {
-            self.take_spent_answers_off(&mut next, node);
+            self.remove_spent_replies(&mut next, node);
         }
         properties::check(&self.cluster, &mut next, node, self.bounds.nodes)?;
         Ok(next)
     }
 
-    /// Those that were sent by `node` in its last step, or were on their way to it.
-    fn take_spent_answers_off(&mut self, state: &mut State, node: usize) {
+    /// Removes spent replies from the links to and from `node`.
+    fn remove_spent_replies(&mut self, state: &mut State, node: usize) {
         for other in 0..self.bounds.nodes {
             for (from, to) in [(node, other), (other, node)] {
                 let message = state.link(from, to);
@@ -307,46 +307,46 @@ impl Search<'_> {
     }
 
     fn explain(&mut self, position: usize, last: Action, (property, what): Violated) -> Found {
-        let mut actions = self.known.way_to(position);
+        let mut actions = self.known.path_to(position);
         actions.push(last);
         let mut state = self.known.states[0];
         let mut trace = Trace { is_kept: true, ..Trace::default() };
-        let mut on_link = [None; MOST_NODES * MOST_NODES];
+        let mut on_link = [None; MAX_NODES * MAX_NODES];
         let mut steps = Vec::new();
         for (number, action) in actions.into_iter().enumerate() {
             let (at_ns, node) = ((number as u64 + 1) * 1_000_000, action.node());
-            let happening = match action {
-                Action::Timeout(_) => Happening::Timeout,
-                Action::Restart(_) => Happening::Restart,
+            let stimulus = match action {
+                Action::Timeout(_) => Stimulus::Timeout,
+                Action::Restart(_) => Stimulus::Restart,
                 Action::Deliver { from, .. } => {
-                    let sent: Option<usize> = on_link[usize::from(from) * MOST_NODES + node].take();
+                    let sent: Option<usize> = on_link[usize::from(from) * MAX_NODES + node].take();
                     let traced = sent.and_then(|sent| trace.messages.get_mut(sent));
                     traced.into_iter().for_each(|message| message.arrived_ns = Some(at_ns));
-                    Happening::Receive(state.link(usize::from(from), node).unwrap_or_default())
+                    Stimulus::Receive(state.link(usize::from(from), node).unwrap_or_default())
                 }
             };
             let before = self.cluster.view(state.nodes[node]).clone();
-            let outcome = self.cluster.step(state.nodes[node], happening);
+            let outcome = self.cluster.step(state.nodes[node], stimulus);
             let after = self.cluster.view(outcome.node).clone();
-            if !matches!(happening, Happening::Receive(_)) || (after.leads && !before.leads) {
+            if !matches!(stimulus, Stimulus::Receive(_)) || (after.leads && !before.leads) {
                 let label =
-                    if after.leads { format!("leads term {}", after.term) } else { happening.to_string() };
+                    if after.leads { format!("leads term {}", after.term) } else { stimulus.to_string() };
                 trace.marks.push(TracedMark { at_ns, node, label });
             }
             for (to, message) in &outcome.sent {
-                on_link[node * MOST_NODES + to] = Some(trace.messages.len());
+                on_link[node * MAX_NODES + to] = Some(trace.messages.len());
                 let label = self.cluster.label(*message);
                 let (sent_ns, arrived_ns) = (at_ns, None);
                 trace.messages.push(TracedMessage { sent_ns, arrived_ns, from: node, to: *to, label });
             }
-            let what = match (action, happening) {
-                (Action::Deliver { from, .. }, Happening::Receive(message)) => {
+            let what = match (action, stimulus) {
+                (Action::Deliver { from, .. }, Stimulus::Receive(message)) => {
                     format!("n{} receives from n{}: {}", node + 1, from + 1, self.cluster.label(message))
                 }
-                _ => format!("n{}: {happening}", node + 1),
+                _ => format!("n{}: {stimulus}", node + 1),
             };
             steps.push(format!("{what} → {after}"));
-            // The last step is the one that goes wrong; where it would lead to is of no consequence.
+            // The last step fails, so its successor state does not matter.
             state = self.take(&state, action).unwrap_or(state);
         }
         Found { property, what, steps, trace }

@@ -1,10 +1,10 @@
-//! What must hold in every state: the Raft paper's Figure 3, but for what a leader does to its own log, which the core checks itself.
+//! The properties of figure 3 of the Raft paper, except Leader Append-Only, which the core checks itself.
 
 use super::cluster::{Cluster, View};
 use super::state::State;
 use crate::oracles::Property;
 
-/// Checks what a step of `node` can have violated, and notes in `state` who leads and what is committed now.
+/// Checks the properties that a step of `node` can violate, and records new leaders and commits in `state`.
 pub(super) fn check(
     cluster: &Cluster,
     state: &mut State,
@@ -25,7 +25,7 @@ pub(super) fn check(
     for other in (0..nodes).filter(|other| *other != node) {
         if let Some(index) = mismatch(view, cluster.view(state.nodes[other])) {
             let (one, other) = (node + 1, other + 1);
-            let what = format!("n{one} and n{other} have the same entry after {index}, and differ there");
+            let what = format!("n{one} and n{other} differ at index {index}, but share a later entry");
             return violated(Property::LogMatching, what);
         }
     }
@@ -51,11 +51,12 @@ fn leaders(state: &State, node: usize, view: &View) -> Option<String> {
         .map(|(position, (term, _))| (position, *term))
         .find(|(position, term)| view.log.get(*position) != Some(term))
         .map(|(position, term)| {
-            let has = view.log.get(position).map_or("nothing".to_owned(), |has| format!("one of term {has}"));
+            let has = view
+                .log
+                .get(position)
+                .map_or_else(String::new, |has| format!(" (its entry there is of term {has})"));
             let (node, index, leads) = (node + 1, position + 1, view.term);
-            format!(
-                "n{node} leads term {leads}, but of the committed entry {index} of term {term} it has {has}"
-            )
+            format!("n{node} leads term {leads} without the committed entry {index} of term {term}{has}")
         })
 }
 
@@ -76,7 +77,7 @@ fn commits(state: &mut State, node: usize, view: &View) -> Option<String> {
     None
 }
 
-/// Logs that have an entry of the same index and term are the same up to there (5.3); the last index at which they are not.
+/// Checks log matching (5.3). Returns the last index at which two logs differ although they share a later entry.
 fn mismatch(one: &View, other: &View) -> Option<usize> {
     let is_same = |index: &usize| one.log[*index] == other.log[*index];
     let both = 0..one.log.len().min(other.log.len());

@@ -1,42 +1,42 @@
-//! [`State`]: a cluster at a moment, in as few bytes as possible, since there are millions of them.
+//! A compact cluster state. There are millions of them.
 
-pub(super) const MOST_NODES: usize = 3;
-/// No more terms than these, and so no more entries: a leader appends one.
-pub(super) const MOST_TERMS: usize = 7;
+pub(super) const MAX_NODES: usize = 3;
+/// Maximum number of terms, and hence of entries: each leader appends one.
+pub(super) const MAX_TERMS: usize = 7;
 
-/// A cluster at a moment. States of nodes and messages are numbers that [`super::cluster::Cluster`] gives out.
+/// A cluster state. Node states and messages are IDs interned by [`super::cluster::Cluster`].
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct State {
-    pub nodes: [u32; MOST_NODES],
-    /// The message on each link, plus 1; 0: none.
-    links: [u32; MOST_NODES * MOST_NODES],
-    /// Of each term, from 1: who has led it, plus 1; 0: nobody.
-    pub leaders: [u8; MOST_TERMS],
-    /// Of each index, from 1: the term of the entry that was committed, and the term in which it was; 0: none was.
-    pub committed: [(u8, u8); MOST_TERMS],
+    pub nodes: [u32; MAX_NODES],
+    /// The message ID on each link plus 1, or 0 if the link is empty.
+    links: [u32; MAX_NODES * MAX_NODES],
+    /// The leader's index plus 1 for each term from 1, or 0 if there was none.
+    pub leaders: [u8; MAX_TERMS],
+    /// For each index from 1: the committed entry's term and the term in which it was committed, or 0 if uncommitted.
+    pub committed: [(u8, u8); MAX_TERMS],
     pub restarts: u8,
-    /// How many election timeouts there were, if they are limited; 0 otherwise.
+    /// Number of election timeouts so far if they are limited, otherwise 0.
     pub timeouts: u8,
 }
 
 impl State {
     pub fn link(&self, from: usize, to: usize) -> Option<u32> {
-        self.links[from * MOST_NODES + to].checked_sub(1)
+        self.links[from * MAX_NODES + to].checked_sub(1)
     }
 
     pub fn take_from_link(&mut self, from: usize, to: usize) -> Option<u32> {
         let message = self.link(from, to);
-        self.links[from * MOST_NODES + to] = 0;
+        self.links[from * MAX_NODES + to] = 0;
         message
     }
 
-    /// What was there is lost.
+    /// Overwrites any message already on the link.
     pub fn put_on_link(&mut self, from: usize, to: usize, message: u32) {
-        self.links[from * MOST_NODES + to] = message + 1;
+        self.links[from * MAX_NODES + to] = message + 1;
     }
 }
 
-/// Something that may happen, to a node.
+/// A transition of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Timeout(u8),

@@ -1,11 +1,11 @@
-//! A write is committed when its client hears that it is done, and nothing takes that back.
+//! A write is committed before it is acknowledged, and is never lost afterwards.
 
 use labrys_store::raft::LogIndex;
 use labrys_store::server::Replica;
 
 use super::commits::Commits;
 
-/// The last write that a client was told of.
+/// Tracks the highest acknowledged index.
 #[derive(Debug, Default)]
 pub struct Acknowledgements {
     last: u64,
@@ -15,14 +15,13 @@ impl Acknowledgements {
     pub(super) fn acknowledged(&mut self, node: usize, index: LogIndex, commits: &Commits) -> Option<String> {
         let (name, count) = (node + 1, commits.count());
         if index.0 == 0 {
-            // Only with a defect: what was applied has a place in the log.
-            return Some(format!(
-                "n{name} acknowledges a write before it has a place among the applied ones"
-            ));
+            // Only a defect can cause this: every applied write has a log index.
+            return Some(format!("n{name} acknowledges a write that it has not applied"));
         }
         self.last = self.last.max(index.0);
-        (index.0 > count)
-            .then(|| format!("n{name} acknowledges a write at {index}, and {count} are committed"))
+        (index.0 > count).then(|| {
+            format!("n{name} acknowledges a write at index {index}, but only {count} entries are committed")
+        })
     }
 
     pub(super) fn ended(&mut self, node: usize, replica: &Replica, commits: &Commits) -> Option<String> {
@@ -30,15 +29,15 @@ impl Acknowledgements {
         let applied = replica.raft().status().applied;
         if applied < last {
             return Some(format!(
-                "a write at {last} was acknowledged, and n{name} has applied {applied} in the end"
+                "a write at index {last} was acknowledged, but n{name} ends with applied index {applied}"
             ));
         }
-        // What is compacted cannot be looked at; it was applied, and digests are compared.
+        // A compacted entry cannot be inspected, but it was applied, so the digest comparison covers it.
         let found = replica.raft().term_at(last)?;
         let committed = commits.term_of(last).filter(|term| *term > 0)?;
         (found.0 != committed).then(|| {
             format!(
-                "a write at {last} was acknowledged in term {committed}, and n{name} has one of term {found}"
+                "a write at index {last} was acknowledged in term {committed}, but n{name} has an entry of term {found} there"
             )
         })
     }

@@ -1,13 +1,13 @@
-//! The commit index never falls while a process lives, no two nodes commit different entries at one index, and a leader that counts
-//! who has an entry does so for its own term only.
+//! The commit index never decreases during a process's life, no two nodes commit different entries at the same index, and a
+//! leader commits by counting replicas only for entries of its own term.
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{LogIndex, Status, Term};
 use labrys_store::server::Replica;
 
-/// A leader has committed further than any other before: whether it ends with an entry of its own term. An older one that a majority has
-/// may still be overwritten (Raft paper, figure 8).
+/// Checks that a leader that advanced the global commit index committed an entry of its own term. An older entry can still be
+/// overwritten even if a majority has it (Raft paper, figure 8).
 pub(super) fn of_another_term(node: usize, replica: &Replica, status: &Status) -> Option<String> {
     let (name, Status { commit, term: leads, .. }) = (node + 1, status);
     let term = replica.raft().term_at(*commit).filter(|term| term != leads)?;
@@ -18,12 +18,12 @@ pub(super) fn of_another_term(node: usize, replica: &Replica, status: &Status) -
 pub struct Commits {
     /// The commit index of each node.
     by_node: BTreeMap<usize, u64>,
-    /// The term of each committed entry, from index 1; 0 where no log had it any more when it was first seen to be committed.
+    /// The term of each committed entry, from index 1. 0 if the entry was already compacted when it was first seen committed.
     terms: Vec<u64>,
 }
 
 impl Commits {
-    /// Index and term of the last entry known to be committed.
+    /// Returns the index and term of the last entry known to be committed.
     pub(super) fn last(&self) -> Option<(u64, u64)> {
         self.terms
             .iter()
@@ -31,13 +31,13 @@ impl Commits {
             .map(|position| (position as u64 + 1, self.terms[position]))
     }
 
-    /// The term of a committed entry, if it is known.
+    /// Returns the term of a committed entry, if known.
     pub(super) fn term_of(&self, index: LogIndex) -> Option<u64> {
         let position = usize::try_from(index.0.checked_sub(1)?).ok()?;
         self.terms.get(position).copied()
     }
 
-    /// How many are known to be committed.
+    /// Returns the number of entries known to be committed.
     pub(super) fn count(&self) -> u64 {
         self.terms.len() as u64
     }
@@ -46,7 +46,7 @@ impl Commits {
         self.by_node.remove(&node);
     }
 
-    /// What is wrong with the commit index, and with what is committed.
+    /// Returns two possible violations: a decreasing commit index, and a conflicting committed entry.
     pub(super) fn stepped(
         &mut self,
         node: usize,
@@ -56,8 +56,7 @@ impl Commits {
         let commit = commit.0;
         let before = self.by_node.insert(node, commit).unwrap_or(0);
         if commit < before {
-            let what =
-                format!("n{} had committed everything up to {before}, and now up to {commit}", node + 1);
+            let what = format!("the commit index of n{} fell from {before} to {commit}", node + 1);
             return (Some(what), None);
         }
         let mut differs = None;
@@ -86,7 +85,7 @@ impl Commits {
 mod tests {
     use super::*;
 
-    /// No defect of the store lets the index fall, so the oracle is shown by hand that it would see it.
+    /// No defect of the store decreases the commit index, so this oracle is tested directly.
     #[test]
     fn a_commit_index_that_falls_and_an_entry_that_changes_are_detected() {
         let mut commits = Commits::default();
@@ -94,14 +93,14 @@ mod tests {
         assert_eq!(commits.stepped(0, LogIndex(5), all_of_term(2)), (None, None));
         assert_eq!(commits.stepped(1, LogIndex(3), all_of_term(2)), (None, None));
         let (falls, _) = commits.stepped(0, LogIndex(4), all_of_term(2));
-        assert!(falls.is_some_and(|what| what.contains("up to 5, and now up to 4")));
+        assert!(falls.is_some_and(|what| what.contains("fell from 5 to 4")));
         let (_, differs) = commits.stepped(1, LogIndex(5), all_of_term(3));
         assert!(differs.is_some_and(|what| what.contains("n2 commits an entry of term 3 at 4")));
         commits.restarted(0);
         assert_eq!(
             commits.stepped(0, LogIndex(0), all_of_term(2)),
             (None, None),
-            "a new process begins again"
+            "a restart resets the commit index"
         );
     }
 }

@@ -1,6 +1,6 @@
-//! Terms, votes and acknowledged entries are durable before anybody hears of them, and a leader commits only what is durable on a
-//! majority (Raft paper, figure 2: "updated on stable storage before responding"; 5.3, 5.4). And what was durable is there when a
-//! process starts again: durable state never lies.
+//! Terms, votes and acknowledged entries are durable before any message reveals them, and a leader commits only entries that are
+//! durable on a majority (Raft paper, figure 2: "updated on stable storage before responding"; sections 5.3 and 5.4). Durable
+//! state survives a restart.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,7 +12,7 @@ use labrys_store::server::Replica;
 #[derive(Debug, Default)]
 pub struct Durability {
     disks: BTreeMap<usize, Disk>,
-    /// Nodes whose disks have lost something by themselves, for which no store can answer.
+    /// Nodes with corrupted disks, whose data loss is not the store's fault.
     corrupted: BTreeSet<usize>,
 }
 
@@ -20,17 +20,17 @@ pub struct Durability {
 struct Disk {
     hard_state: HardState,
     last_index: u64,
-    /// The log begins after this one: what is before it must be in a snapshot.
+    /// The log starts after this index. Earlier entries must be in a snapshot.
     begins_after: u64,
-    /// The newest snapshot.
+    /// Index of the newest snapshot.
     snapshot: u64,
-    /// The snapshots that were sent to this process while its log had an entry of another term at their place, until the log is emptied.
+    /// Indices of received snapshots that conflict with the log's term at that index. Kept until the log is reset.
     conflicting: BTreeSet<u64>,
-    waiting: VecDeque<Written>,
+    waiting: VecDeque<PendingWrite>,
 }
 
 #[derive(Debug)]
-struct Written {
+struct PendingWrite {
     sequence: Sequence,
     hard_state: Option<HardState>,
     truncate_from: Option<u64>,
@@ -39,31 +39,30 @@ struct Written {
 }
 
 impl Disk {
-    /// What is missing from a process that was started with this disk.
+    /// Describes the durable state that is missing from `now`, the state recovered after a restart.
     fn missing_from(&self, name: usize, now: &Disk) -> Option<String> {
         let (hard_state, last) = (now.hard_state, now.last_index);
         let HardState { term, voted_for } = self.hard_state;
         if hard_state.term < term {
             let found = hard_state.term;
-            return Some(format!("n{name} starts again in term {found}, and had term {term} on disk"));
+            return Some(format!("n{name} restarts in term {found}, but term {term} was durable"));
         }
         if hard_state.term == term
             && let Some(vote) = voted_for.filter(|vote| hard_state.voted_for != Some(*vote))
         {
-            return Some(format!(
-                "n{name} starts again without its vote for n{vote} in term {term}, which it had on disk"
-            ));
+            return Some(format!("n{name} restarts without its durable vote for n{vote} in term {term}"));
         }
-        // A cut that was on its way may have been made.
+        // An in-flight truncation may have reached the disk.
         let cuts = self.waiting.iter().filter_map(|written| written.last_index);
-        // The node's own snapshot may be on the disk before the entries that it was made of. Then it conflicts with those that they were to replace.
+        // The node's own snapshot can reach the disk before the entries that it covers. It then conflicts with the entries that
+        // those were about to replace.
         let mut truncations = self.waiting.iter().filter_map(|written| written.truncate_from);
         let conflicts =
             self.conflicting.contains(&now.snapshot) || truncations.any(|from| from <= now.snapshot);
         let replaced = conflicts.then_some(now.snapshot);
         let least = cuts.chain(replaced).fold(self.last_index, u64::min);
         (last < least).then(|| {
-            format!("n{name} starts again with entries up to {last}, and had those up to {least} on disk")
+            format!("n{name} restarts with entries up to {last}, but entries up to {least} were durable")
         })
     }
 }
@@ -82,18 +81,18 @@ impl Durability {
         before.missing_from(node + 1, &self.disks[&node])
     }
 
-    /// A node's disk has lost something by itself.
+    /// Exempts a node whose disk was corrupted from the restart check.
     pub fn disk_corrupted(&mut self, node: usize) {
         self.corrupted.insert(node);
     }
 
-    /// A node has another disk.
+    /// Forgets the state of a node whose disk was replaced.
     pub fn disk_emptied(&mut self, node: usize) {
         self.disks.remove(&node);
     }
 
-    /// A node receives a snapshot, and its log has an entry of another term there. The snapshot replaces the whole log (Raft paper, figure 13,
-    /// step 7) as soon as it is on the disk, also if the process ends before it learns of that.
+    /// Records that a received snapshot conflicts with the log's term at `index`. Once on disk, it replaces the whole log (Raft
+    /// paper, figure 13, step 7), even if the process exits before it is notified.
     pub fn snapshot_conflicts(&mut self, node: usize, index: LogIndex) {
         self.disks.entry(node).or_default().conflicting.insert(index.0);
     }
@@ -103,8 +102,8 @@ impl Durability {
         disk.snapshot = disk.snapshot.max(index.0);
     }
 
-    /// A leader has committed up to here, further than any other before: whether a majority has that on disk, of the members `before` the step or
-    /// of those after it. It may have counted by either.
+    /// Checks that a newly committed entry is durable on a majority. The leader may have counted with the configuration `before`
+    /// the step or the one after it, so either suffices.
     pub(super) fn committing(
         &self,
         node: usize,
@@ -124,7 +123,7 @@ impl Durability {
         });
         let half = half.filter(|_| before.is_none() || half_before.is_some())?;
         let (name, count, voters) = (node + 1, half.iter().filter(has).count(), half.len());
-        Some(format!("n{name} commits entry {commit}, which {count} of {voters} voters have on disk"))
+        Some(format!("n{name} commits entry {commit}, which is durable on only {count} of {voters} voters"))
     }
 
     pub(super) fn persisting(&mut self, node: usize, batch: &PersistBatch) {
@@ -133,7 +132,7 @@ impl Durability {
             .map(|from| from.0.saturating_sub(1))
             .or(batch.reset_after.map(|index| index.0));
         let last_index = batch.entries.last().map(|entry| entry.index.0).or(cut);
-        let written = Written {
+        let written = PendingWrite {
             sequence: batch.sequence,
             hard_state: batch.hard_state,
             truncate_from: batch.truncate_from.map(|index| index.0),
@@ -143,7 +142,7 @@ impl Durability {
         self.disks.entry(node).or_default().waiting.push_back(written);
     }
 
-    /// Batches up to this one are durable.
+    /// Marks all batches up to `sequence` as durable.
     pub fn durable(&mut self, node: usize, sequence: Sequence) {
         let disk = self.disks.entry(node).or_default();
         while disk.waiting.front().is_some_and(|written| written.sequence <= sequence) {
@@ -161,20 +160,23 @@ impl Durability {
         let Message { to, term, body, .. } = message;
         let is_pre_vote = matches!(body, MessageBody::PreVote { .. } | MessageBody::PreVoteReply { .. });
         if !is_pre_vote && *term > durable.term {
-            return Some(format!("n{name} speaks in term {term}, and has term {} on disk", durable.term));
+            return Some(format!(
+                "n{name} sends a message in term {term}, but only term {} is durable",
+                durable.term
+            ));
         }
         match body {
             MessageBody::VoteReply { granted: true }
                 if durable.term == *term && durable.voted_for != Some(*to) =>
             {
-                Some(format!("n{name} votes for n{to} in term {term}, which is not on its disk"))
+                Some(format!("n{name} votes for n{to} in term {term} before the vote is durable"))
             }
             MessageBody::AppendReply { outcome: Ok(matched), .. } => {
-                // A log that begins behind what no snapshot on this disk has is none.
+                // A log is unusable if no durable snapshot covers the entries before it.
                 let log = if disk.begins_after > disk.snapshot { 0 } else { disk.last_index };
                 let durable = LogIndex(log.max(disk.snapshot));
                 (*matched > durable).then(|| {
-                    format!("n{name} acknowledges entry {matched} to n{to}, and has {durable} on disk")
+                    format!("n{name} acknowledges entry {matched} to n{to}, but only entries up to {durable} are durable")
                 })
             }
             _ => None,
@@ -200,9 +202,9 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_of_entries_that_were_still_to_replace_others_replaces_the_log() {
+    fn a_snapshot_that_overtakes_a_pending_truncation_replaces_the_log() {
         let is_missing = |truncate_from: Option<u64>| {
-            let written = Written {
+            let written = PendingWrite {
                 sequence: Sequence(2),
                 hard_state: None,
                 truncate_from,
@@ -220,7 +222,7 @@ mod tests {
         let mut oracle = Durability::default();
         oracle.snapshot_conflicts(0, LogIndex(387));
         let sequence = Sequence(1);
-        let written = Written {
+        let written = PendingWrite {
             sequence,
             hard_state: None,
             truncate_from: None,

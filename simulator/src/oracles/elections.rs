@@ -1,11 +1,11 @@
-//! At most one node leads a term (Raft paper, section 5.2), and while the lease of a leader lasts, no node leads a later term (thesis, section
-//! 6.4.1).
+//! Each term has at most one leader (Raft paper, section 5.2), and no later term has a leader while a lease is valid (thesis,
+//! section 6.4.1).
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{Role, Status};
 
-/// Who led which term.
+/// The leader of each term.
 #[derive(Debug, Default)]
 pub struct Elections {
     leaders: BTreeMap<u64, usize>,
@@ -24,7 +24,7 @@ impl Elections {
         let (term, leader) = self.leaders.last_key_value().filter(|(term, _)| **term > status.term.0)?;
         let (name, leader) = (node + 1, leader + 1);
         Some(format!(
-            "n{name} answers under its lease of term {}, and n{leader} leads term {term}",
+            "n{name} serves a read under its lease of term {}, but n{leader} leads term {term}",
             status.term
         ))
     }

@@ -1,12 +1,12 @@
-//! Leader completeness: an entry that was committed is in the log of every later leader (Raft paper, section 5.4). It is enough to
-//! look at the last such entry when a node comes to lead: the ones before it follow from log matching.
+//! Leader completeness: a committed entry is in the log of every later leader (Raft paper, section 5.4). It suffices to check the
+//! last committed entry when a node becomes leader; log matching implies the rest.
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{LogIndex, Role, Status};
 use labrys_store::server::Replica;
 
-/// Which term each node led when it was last looked at.
+/// The last term in which each node was checked as leader.
 #[derive(Debug, Default)]
 pub struct Leaders {
     led: BTreeMap<usize, u64>,
@@ -17,7 +17,7 @@ impl Leaders {
         self.led.remove(&node);
     }
 
-    /// `committed`: index and term of the last entry known to be committed.
+    /// `committed` is the index and term of the last entry known to be committed.
     pub(super) fn stepped(
         &mut self,
         node: usize,
@@ -28,18 +28,17 @@ impl Leaders {
         if status.role != Role::Leader || self.led.insert(node, status.term.0) == Some(status.term.0) {
             return None;
         }
-        // What was committed in a later term may be missing: this leader is a deposed one that does not know it yet.
+        // A deposed leader that has not noticed yet may lack entries committed in later terms.
         let (index, term) = committed.filter(|(_, term)| *term < status.term.0)?;
         if index <= status.snapshot.0 {
             return None;
         }
         let found = replica.raft().term_at(LogIndex(index));
         (found.map(|found| found.0) != Some(term)).then(|| {
-            let has = found.map_or_else(|| "nothing".to_owned(), |found| format!("one of term {found}"));
+            let has =
+                found.map_or_else(String::new, |found| format!(" (its entry there is of term {found})"));
             let (name, leads) = (node + 1, status.term);
-            format!(
-                "n{name} leads term {leads}, but of the committed entry {index} of term {term} it has {has}"
-            )
+            format!("n{name} leads term {leads} without the committed entry {index} of term {term}{has}")
         })
     }
 }

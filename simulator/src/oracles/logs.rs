@@ -1,12 +1,12 @@
 //! Log matching: if two logs contain an entry with the same index and term, they are identical up to it (Raft paper, section 5.3).
-//! By induction it is enough that such entries have the same content and the same term before them.
+//! By induction, it suffices that such entries have the same payload and the same preceding term.
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{Entry, LogIndex, Payload, PersistBatch};
 use labrys_store::server::Replica;
 
-/// Every entry that was ever in a log, by index and term: a hash of its content, and the term before it.
+/// The payload hash and preceding term of every entry ever appended, by index and term.
 #[derive(Debug, Default)]
 pub struct Logs {
     seen: BTreeMap<(u64, u64), Seen>,
@@ -27,7 +27,7 @@ impl Logs {
         batch: &PersistBatch,
     ) -> Option<String> {
         let first = batch.entries.first()?;
-        // What stood before it, as far as the log still has it; later batches of the same step may have changed nothing of that.
+        // The preceding term, if the log still has it. Later batches of the same step cannot have changed it.
         let mut previous = replica.raft().term_at(LogIndex(first.index.0 - 1)).map(|term| term.0);
         let mut what = None;
         for entry in &batch.entries {
@@ -44,7 +44,7 @@ impl Logs {
         let place =
             format!("entry {} of term {} in the logs of n{} and n{}", key.0, key.1, seen.node + 1, node + 1);
         if seen.content != content {
-            return Some(format!("{place} is not the same"));
+            return Some(format!("{place} has different payloads"));
         }
         match (seen.previous_term, previous_term) {
             (Some(one), Some(other)) if one != other => {
@@ -59,7 +59,7 @@ impl Logs {
     }
 }
 
-/// FNV-1a over the entry's payload: the same on every machine.
+/// Hashes the payload with FNV-1a, which is the same on every machine.
 fn content_of(entry: &Entry) -> u64 {
     let fnv = |kind: u8, bytes: &[u8]| {
         std::iter::once(&kind).chain(bytes).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

@@ -1,13 +1,13 @@
-//! Members change as the thesis prescribes (chapter 4), or majorities of successive configurations may have no node in common: one change at a time,
-//! only after the leader has committed an entry of its term (Ongaro, raft-dev, 2015), and in effect as soon as it is in the log. Ids are never used
-//! twice.
+//! Membership changes follow chapter 4 of the thesis; otherwise majorities of successive configurations might not intersect.
+//! Changes are made one at a time, only after the leader has committed an entry of its own term (Ongaro, raft-dev, 2015), and
+//! take effect as soon as they are in the log. IDs are never reused.
 
 use std::collections::BTreeMap;
 
 use labrys_store::raft::{Entry, LogIndex, Membership, Payload, PersistBatch, Role};
 use labrys_store::server::Replica;
 
-/// The newest configuration in the log of each node, with its index, without what the present step has changed.
+/// The newest configuration in each node's log and its index, as of before the current step.
 #[derive(Debug, Default)]
 pub struct Members {
     newest: BTreeMap<usize, (LogIndex, Membership)>,
@@ -38,8 +38,8 @@ impl Members {
             let Payload::Membership(next) = &entry.payload else { continue };
             let before = self.newest.insert(node, (entry.index, Membership::clone(next)));
             let rule = broken_rule(replica, before.as_ref(), entry, next);
-            broken = broken
-                .or(rule.map(|rule| format!("n{} changes the members at {}{rule}", node + 1, entry.index)));
+            broken = broken.or(rule
+                .map(|rule| format!("n{} changes the membership at index {}{rule}", node + 1, entry.index)));
         }
         self.newest.insert(node, newest(replica));
         broken
@@ -50,7 +50,7 @@ fn newest(replica: &Replica) -> (LogIndex, Membership) {
     (replica.raft().membership_index(), replica.raft().membership().clone())
 }
 
-/// What is wrong with a configuration that follows another one in a log.
+/// Returns the rule that `next` breaks by following `before` in a log, if any.
 fn broken_rule(
     replica: &Replica,
     before: Option<&(LogIndex, Membership)>,
@@ -59,9 +59,12 @@ fn broken_rule(
 ) -> Option<String> {
     let raft = replica.raft().status();
     if replica.raft().membership_index() < entry.index {
-        return Some(format!(", but goes by the members of {}", replica.raft().membership_index()));
+        return Some(format!(
+            ", but still uses the configuration at index {}",
+            replica.raft().membership_index()
+        ));
     }
-    // Others take over what a leader has appended.
+    // Followers only copy what a leader has appended.
     if raft.role != Role::Leader || entry.term != raft.term {
         return None;
     }
@@ -74,5 +77,5 @@ fn broken_rule(
     }
     let mut members = next.members().into_iter();
     let again = members.find(|id| *id <= before.last_id && !before.contains(*id))?;
-    Some(format!(" and uses the id {again} again"))
+    Some(format!(" and reuses the ID {again}"))
 }

@@ -1,21 +1,21 @@
-//! Oracles: properties that hold at every moment of every run, looked at after each step of each node.
+//! Oracles: safety invariants that are checked after every step of every node.
 //!
-//! | property | file | what breaks it, for instance |
+//! | property | file | example of a defect that violates it |
 //! | --- | --- | --- |
 //! | election safety | `elections` | `unclean-election` |
 //! | a lease excludes later leaders | `elections` | `leadership-transfer-keeps-serving` |
 //! | log matching | `logs` | `unclean-election` |
 //! | leader completeness | `leaders` | `election-no-log-check` |
 //! | state-machine safety | `states` | `nondeterministic-apply` |
-//! | the commit index never falls | `commits` | none of the store's: shown by hand |
-//! | a leader counts for entries of its own term only | `commits` | `commit-prior-term-by-count` |
-//! | nobody promises what is not durable | `durability` | `follower-acks-before-fsync` |
-//! | what is durable is there after a restart | `durability` | `hard-state-and-entries-not-atomic` |
-//! | nothing acknowledged is lost | `acknowledgements` | `async-replication-ack` |
-//! | members change by the rules | `members` | `membership-two-at-once` |
+//! | the commit index never falls | `commits` | none (unit test only) |
+//! | a leader commits by counting only entries of its own term | `commits` | `commit-prior-term-by-count` |
+//! | state is durable before it is revealed | `durability` | `follower-acks-before-fsync` |
+//! | durable state survives a restart | `durability` | `hard-state-and-entries-not-atomic` |
+//! | no acknowledged write is lost | `acknowledgements` | `async-replication-ack` |
+//! | membership changes are safe | `members` | `membership-two-at-once` |
 //!
-//! They see the inside of the nodes, which a harness on real machines does not; so a run is invalid as soon as one of them is
-//! violated, also if no client has noticed anything yet. With `--checks black-box` they are off. Each is O(1) per entry, message or step.
+//! Oracles see the nodes' internal state, which a real run cannot. A violation makes the run invalid immediately, even if no
+//! client has noticed. `--checks black-box` turns them off. Each costs O(1) per entry, message or step.
 
 mod acknowledgements;
 mod commits;
@@ -31,36 +31,37 @@ use std::fmt;
 use labrys_store::raft::{LogIndex, Message, PersistBatch, Role, Status};
 use labrys_store::server::Replica;
 
-/// A property that an oracle looks after.
+/// A property that an oracle checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Property {
     /// At most one leader per term (Raft paper, section 5.2).
     ElectionSafety,
-    /// No other node leads a later term while a leader answers under its lease (thesis, section 6.4.1).
+    /// No later term has a leader while a leader serves reads under its lease (thesis, section 6.4.1).
     ExclusiveLease,
-    /// Entries of the same index and term are the same, and so are those before them (5.3).
+    /// Entries with the same index and term are identical, and so are all entries before them (5.3).
     LogMatching,
-    /// A leader has every entry that was committed before (5.4).
+    /// A leader has every previously committed entry (5.4).
     LeaderCompleteness,
-    /// No two nodes apply different things at the same index, or come to different states by it (5.4.3).
+    /// No two nodes apply different entries at the same index, or reach different states (5.4.3).
     StateMachineSafety,
-    /// What is committed stays so.
+    /// A process's commit index never decreases.
     CommitNeverFalls,
-    /// What a leader commits because a majority has it ends with an entry of its own term (5.4.2).
+    /// A leader commits by counting replicas only for entries of its own term (5.4.2).
     CommitOfOwnTerm,
-    /// Votes, acknowledgements and terms are durable before anybody hears of them, and entries on a majority before they are
-    /// committed (5.1, 5.2, 5.3).
+    /// Terms, votes and acknowledged entries are durable before a message reveals them, and entries are durable on a majority
+    /// before they are committed (5.1, 5.2, 5.3).
     DurableBeforePromised,
-    /// What was durable is there when a process starts again.
+    /// Durable state survives a restart.
     DurableIsKept,
-    /// A write is committed when its client hears that it is done, and stays so.
+    /// An acknowledged write is committed and is never lost.
     NothingAcknowledgedIsLost,
-    /// Members change one at a time, or by way of a joint configuration, and only by an established leader (thesis, chapter 4).
+    /// Membership changes one node at a time or through a joint configuration, and only under an established leader (thesis,
+    /// chapter 4).
     SafeMemberChanges,
 }
 
 impl Property {
-    /// Their names, in the order of the table.
+    /// The names of all properties, in declaration order.
     pub const NAMES: [&'static str; 11] = [
         "election-safety",
         "exclusive-lease",
@@ -75,7 +76,7 @@ impl Property {
         "safe-member-changes",
     ];
 
-    #[allow(missing_docs, reason = "the name says it")]
+    /// Returns the name used in verdicts.
     pub fn name(self) -> &'static str {
         Property::NAMES[self as usize]
     }
@@ -87,12 +88,12 @@ impl fmt::Display for Property {
     }
 }
 
-/// A property is violated.
-#[allow(missing_docs, reason = "the names say it")]
+/// A violation of a property.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub property: Property,
-    /// When, in the world's nanoseconds.
+    /// Simulated time of the violation.
     pub at_ns: u64,
     pub what: String,
 }
@@ -105,14 +106,14 @@ impl fmt::Display for Violation {
 
 #[derive(Debug, Default)]
 pub(crate) struct Oracles {
-    /// Nothing is looked at: the nodes are black boxes.
+    /// Whether violations are ignored, for black-box runs.
     is_off: bool,
     elections: elections::Elections,
     logs: logs::Logs,
     leaders: leaders::Leaders,
     states: states::States,
     commits: commits::Commits,
-    /// What becomes of the disks is told to it alone.
+    /// Public because disk events concern only this oracle.
     pub durability: durability::Durability,
     acknowledgements: acknowledgements::Acknowledgements,
     members: members::Members,
@@ -120,7 +121,7 @@ pub(crate) struct Oracles {
 }
 
 impl Oracles {
-    /// Those of a run whose nodes are black boxes: they see nothing.
+    /// Returns oracles that report nothing, for black-box runs.
     pub fn off() -> Oracles {
         Oracles { is_off: true, ..Oracles::default() }
     }
@@ -131,12 +132,12 @@ impl Oracles {
         }
     }
 
-    /// A node has taken a step, or begun.
+    /// Checks a node after a step or a start.
     pub fn stepped(&mut self, at_ns: u64, node: usize, replica: &Replica) {
         let status = replica.raft().status();
         let what = self.elections.stepped(node, &status);
         self.note(at_ns, Property::ElectionSafety, what);
-        // Before the commits of this step: a new leader must have what was committed before it.
+        // Check before recording this step's commits: a new leader must have the entries committed before it.
         let what = self.leaders.stepped(node, replica, &status, self.commits.last());
         self.note(at_ns, Property::LeaderCompleteness, what);
         let committed_before = self.commits.count();
@@ -144,7 +145,7 @@ impl Oracles {
             self.commits.stepped(node, status.commit, |index| replica.raft().term_at(index));
         self.note(at_ns, Property::CommitNeverFalls, falls);
         self.note(at_ns, Property::StateMachineSafety, differs);
-        // Further than any other before: it was this leader who counted.
+        // The global commit index advanced, so this leader did the counting.
         if status.role == Role::Leader && status.commit.0 > committed_before {
             let what = commits::of_another_term(node, replica, &status);
             self.note(at_ns, Property::CommitOfOwnTerm, what);
@@ -156,7 +157,7 @@ impl Oracles {
         self.note(at_ns, Property::StateMachineSafety, what);
     }
 
-    /// A node's process has begun; what it has is durable.
+    /// Checks a process that has just started. All its state is durable.
     pub fn started(&mut self, at_ns: u64, node: usize, replica: &Replica) {
         self.leaders.restarted(node);
         self.commits.restarted(node);
@@ -166,7 +167,7 @@ impl Oracles {
         self.note(at_ns, Property::DurableIsKept, what);
     }
 
-    /// A batch is on its way to a node's disk.
+    /// Checks a batch that is about to be written to a node's disk.
     pub fn persisting(&mut self, at_ns: u64, node: usize, replica: &Replica, batch: &PersistBatch) {
         let what = self.logs.persisting(node, replica, batch);
         self.note(at_ns, Property::LogMatching, what);
@@ -180,19 +181,19 @@ impl Oracles {
         self.note(at_ns, Property::DurableBeforePromised, what);
     }
 
-    /// A node answers a read under its lease, which is valid by its clock.
+    /// Checks a read served under a lease that is valid by the node's own clock.
     pub fn answered_under_lease(&mut self, at_ns: u64, node: usize, status: &Status) {
         let what = self.elections.answered_under_lease(node, status);
         self.note(at_ns, Property::ExclusiveLease, what);
     }
 
-    /// A client is told that its write stands at this place in the log.
+    /// Checks a write that is acknowledged at log index `index`.
     pub fn acknowledged(&mut self, at_ns: u64, node: usize, index: LogIndex) {
         let what = self.acknowledgements.acknowledged(node, index, &self.commits);
         self.note(at_ns, Property::NothingAcknowledgedIsLost, what);
     }
 
-    /// The run is over and all nodes are whole: this is one of them.
+    /// Checks a node at the end of a run, after the cluster has recovered.
     pub fn ended(&mut self, at_ns: u64, node: usize, replica: &Replica) {
         let what = self.acknowledgements.ended(node, replica, &self.commits);
         self.note(at_ns, Property::NothingAcknowledgedIsLost, what);

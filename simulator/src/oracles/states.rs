@@ -1,5 +1,5 @@
 //! State-machine safety: nodes that have applied the same number of entries are in the same state (Raft paper, section 5.4.3). The
-//! digest at an index covers every entry up to it, its outcome and every change.
+//! digest at an index covers all entries up to it, with their results and changes.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use labrys_store::server::Replica;
 
 #[derive(Debug, Default)]
 pub struct States {
-    /// How far each node has applied.
+    /// Each node's applied index.
     applied: BTreeMap<usize, u64>,
-    /// By index, from 1: the digest, and who had it first.
+    /// The digest at each index, and the first node that reached it.
     digests: BTreeMap<u64, (u64, usize)>,
 }
 
 impl States {
     pub(super) fn restarted(&mut self, node: usize, replica: &Replica) {
-        // What is applied again is compared again.
+        // Entries that are replayed after a restart are checked again.
         self.applied.insert(node, replica.raft().status().snapshot.0.saturating_sub(1));
     }
 
@@ -24,12 +24,12 @@ impl States {
         let before = self.applied.insert(node, status.applied.0).unwrap_or(0);
         let mut what = None;
         for index in before + 1..=status.applied.0 {
-            // Of what came with a snapshot only the end is known.
+            // For entries covered by an installed snapshot, only the last digest is known.
             let Some(digest) = replica.machine().digest(LogIndex(index)) else { continue };
             let (first, whose) = *self.digests.entry(index).or_insert((digest, node));
             if first != digest && what.is_none() {
                 what = Some(format!(
-                    "after entry {index} the state of n{} is {digest:016x}, that of n{} was {first:016x}",
+                    "after entry {index}, the state digest of n{} is {digest:016x}, but that of n{} was {first:016x}",
                     node + 1,
                     whose + 1
                 ));

@@ -1,13 +1,13 @@
-//! Scenarios: what papers tell in prose, step by step in the simulated world, with the verdict that is expected of the clean store
-//! and of a broken one.
+//! Scenarios: scripted simulations of examples from the literature, with the expected verdicts for the correct store and a
+//! defective one.
 //!
-//! A scenario is a file (`simulator/scenarios/NAME.toml`): two paragraphs that explain it, options of a test, a script of exact steps
-//! (`step`), and what is expected. Everything takes a fixed time (a message a millisecond), and elections happen only where the
-//! script says so: unless a file says otherwise, election timeouts are 10 s, there is no pre-vote and no check-quorum, as in
-//! section 5 of the Raft paper, and `elect n2` lets n2's clock jump over its timeout. So nothing in a scenario hangs on luck. The
-//! verdict is that of the ordinary checkers and oracles; a run goes on after a violation, to show what comes of it.
+//! A scenario is a file, `simulator/scenarios/NAME.toml`, with a two-paragraph explanation, test options, a script (see `step`)
+//! and the expected results. Nothing in it depends on chance. Every latency is fixed (1 ms per message), and elections happen
+//! only when the script asks: by default the election timeout is 10 s, pre-vote and check-quorum are off as in section 5 of the
+//! Raft paper, and `elect n2` advances n2's clock past its timeout. The ordinary checkers and oracles give the verdict. The run
+//! continues after a violation, to show its consequences.
 
-mod stage;
+mod runner;
 mod step;
 
 use std::sync::LazyLock;
@@ -21,70 +21,70 @@ use labrys_harness::config::{Concurrency, SimulationOptions, TestConfig, TestOpt
 use labrys_seed::Seed;
 use serde::{Deserialize, Serialize};
 
-pub use stage::{Interval, Reported};
+pub use runner::{Interval, Reported};
 use step::Step;
 
 use crate::run::Simulated;
 
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/scenarios");
 
-/// The scenarios that come with Labrys: name and file.
+/// The name and file contents of each built-in scenario.
 pub static SCENARIOS: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
     let named = |file: &'static File<'_>| Some((file.path().file_stem()?.to_str()?, file.contents_utf8()?));
     FILES.files().filter_map(named).collect()
 });
 
-/// A scenario, as its file has it.
-#[allow(missing_docs, reason = "the names say it")]
+/// A parsed scenario file.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Scenario {
     pub name: String,
-    /// What it is about, in a line.
+    /// One-line summary.
     pub title: String,
     /// Two paragraphs: what happens, and why it goes right or wrong.
     pub explanation: Vec<String>,
-    /// Options of a test: `nodes`, `option`, …
+    /// Test options, such as `nodes` and `option`.
     #[serde(default)]
     pub options: TestOptions,
-    /// Whether a leader sends one entry at a time, and the next when the last was answered, so that a step can come in between.
+    /// Whether a leader sends one entry at a time and waits for its reply, so that the script can intervene between entries.
     #[serde(default)]
     pub one_entry_per_message: bool,
-    /// A step a line; empty lines and what follows a `#` are for people.
+    /// One step per line. Blank lines and `#` comments are ignored.
     pub script: String,
-    /// The verdict on the clean store.
+    /// The expected verdict for the correct store.
     pub expected: Validity,
-    /// Those that make it go wrong.
+    /// The defects that the scenario exposes.
     #[serde(default)]
     pub defect: Vec<Expectation>,
 }
 
-/// What a defect makes of a scenario.
-#[allow(missing_docs, reason = "the names say it")]
+/// The expected result of a scenario with one defect enabled.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Expectation {
     pub name: String,
     pub expected: Validity,
-    /// The checkers and oracles' properties that see it, all of them.
+    /// All checkers and oracle properties that detect it.
     pub seen_by: Vec<String>,
 }
 
-/// What came of a scenario.
+/// The result of running a scenario.
 #[derive(Debug)]
 pub struct ScenarioRun {
-    /// Each step, with what happened.
+    /// Each step and its result.
     pub steps: Vec<Reported>,
-    /// While what a node was down, stopped or slow.
+    /// Periods during which a node was down, paused, partitioned or slow.
     pub intervals: Vec<Interval>,
     /// History, verdict and messages.
     pub simulated: Simulated,
-    /// Who saw a violation: checkers, and properties of oracles; sorted.
+    /// The violated checkers and oracle properties, sorted.
     pub seen_by: Vec<String>,
 }
 
 impl Scenario {
-    /// The one of that name.
+    /// Loads the built-in scenario called `name`.
     pub fn named(name: &str) -> Result<Scenario> {
         let found = SCENARIOS.iter().find(|(known, _)| *known == name);
         let (_, text) = found.with_context(|| {
@@ -94,20 +94,20 @@ impl Scenario {
         Scenario::parse(name, text)
     }
 
-    /// One from the text of a file; `name` is what complaints call it.
+    /// Parses a scenario file. `name` is used in error messages.
     pub fn parse(name: &str, text: &str) -> Result<Scenario> {
         let scenario: Scenario = toml::from_str(text).with_context(|| format!("scenario `{name}`"))?;
         scenario.steps()?;
         Ok(scenario)
     }
 
-    #[allow(missing_docs, reason = "the names say it")]
+    /// Returns the script's lines, without comments and blank lines.
     pub fn lines(&self) -> impl Iterator<Item = &str> {
-        let spoken = self.script.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
-        spoken.filter(|line| !line.is_empty())
+        let lines = self.script.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
+        lines.filter(|line| !line.is_empty())
     }
 
-    /// What is expected with these defects; `None`: nobody has said.
+    /// Returns the expected verdict with these defects, or `None` if the file does not specify one.
     pub fn expectation(&self, defects: &[String]) -> Option<Validity> {
         match defects {
             [] => Some(self.expected),
@@ -116,28 +116,29 @@ impl Scenario {
         }
     }
 
-    /// Plays it, with these defects of the store switched on. The same every time.
+    /// Runs the scenario with these defects enabled. Deterministic.
     pub fn run(&self, defects: &[String]) -> Result<ScenarioRun> {
         let steps = self.steps()?;
         let named = || format!("scenario `{}`", self.name);
         let config = self.config(defects).with_context(named)?;
-        let mut stage = stage::Stage::new(&config, self.one_entry_per_message).with_context(named)?;
+        let mut runner =
+            runner::ScriptRunner::new(&config, self.one_entry_per_message).with_context(named)?;
         for (position, (line, step)) in steps.into_iter().enumerate() {
-            stage.perform(line, step).map_err(|problem| self.wrong(position, problem))?;
+            runner.perform(line, step).map_err(|problem| self.step_error(position, problem))?;
         }
-        stage.finish(Budget::unlimited()).with_context(named)
+        runner.finish(Budget::unlimited()).with_context(named)
     }
 
-    fn wrong(&self, position: usize, problem: String) -> anyhow::Error {
+    fn step_error(&self, position: usize, problem: String) -> anyhow::Error {
         anyhow!("scenario `{}`, step {}: {problem}", self.name, position + 1)
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     pub fn nodes(&self) -> usize {
         self.options.nodes.unwrap_or(3)
     }
 
-    /// How many clients its script names.
+    /// Returns the number of clients that the script uses.
     pub fn clients(&self) -> usize {
         let client_of = |(_, step): (String, Step)| match step {
             Step::Client { client, .. } | Step::WaitFor(client) | Step::LoseReply(client) => Some(client + 1),
@@ -146,11 +147,11 @@ impl Scenario {
         self.steps().into_iter().flatten().filter_map(client_of).max().unwrap_or(1)
     }
 
-    /// Its steps, each as it is written.
+    /// Parses the script, returning each step with its source line.
     fn steps(&self) -> Result<Vec<(String, Step)>> {
         let parsed = |(position, line): (usize, &str)| match Step::parse(line, self.nodes()) {
             Ok(step) => Ok((line.to_owned(), step)),
-            Err(problem) => Err(self.wrong(position, problem)),
+            Err(problem) => Err(self.step_error(position, problem)),
         };
         self.lines().enumerate().map(parsed).collect()
     }

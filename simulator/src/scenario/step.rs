@@ -1,34 +1,34 @@
-//! [`Step`]: one line of a script, and how it is read.
+//! The steps of a scenario script, and their parser.
 //!
-//! | step | what happens |
+//! | step | effect |
 //! | --- | --- |
-//! | `start all` | every process starts |
-//! | `elect n2` | the election timeout of n2 passes, by its own clock; nothing else is done to anybody |
-//! | `timeout n2` | the same, without waiting for what comes of it |
-//! | `client c1 at n1: write x 1` | c1, whose node is n1, begins an operation (`read x`, `cas x 1 2`) |
-//! | `wait for c1` | until its operation is over |
-//! | `cut n1 -> n2`, `cut off n1`, `cut n1 n2 \| n3` | messages on that link, from and to that node, or from side to side, are lost |
-//! | `heal` | nothing is cut, held or slow any more |
-//! | `hold n1 -> n2`, `deliver n1 -> n2` | messages on that link wait, and go on |
-//! | `pause n1`, `resume n1`, `kill n1`, `power-cut n1`, `restart n1` | what befalls a process; power takes with it what is not synced |
-//! | `pause n1 in its next step` | it is stopped when it has decided what to do, and before it does it |
-//! | `slow-disk n1 500ms` | every sync takes so much longer |
-//! | `lose the reply to c1` | the next reply to c1 is lost |
-//! | `clock n1 +5s`, `drift n1 -20%` | its clock jumps ahead; runs slower from now on |
-//! | `transfer n1 -> n2` | the leader n1 is asked to hand over to n2 |
-//! | `remove n5 at n1` | the leader n1 is asked to remove n5 from the cluster |
-//! | `expect n1 to lead` | if it does not, that is what is wrong with the run: it is *unavailable* |
-//! | `advance 100ms` | time passes |
-//! | `settle` | all faults end, and all processes run; until all follow one leader and have applied what it has committed |
+//! | `start all` | starts every process |
+//! | `elect n2` | advances n2's clock past its election timeout, and waits for the result |
+//! | `timeout n2` | the same, without waiting |
+//! | `client c1 at n1: write x 1` | c1, bound to n1, starts an operation (also `read x`, `cas x 1 2`) |
+//! | `wait for c1` | waits until its operation completes |
+//! | `cut n1 -> n2`, `cut off n1`, `cut n1 n2 \| n3` | drops messages on a link, from and to a node, or between two groups |
+//! | `heal` | ends all cuts, holds and slow disks |
+//! | `hold n1 -> n2`, `deliver n1 -> n2` | holds back the messages on a link; releases them |
+//! | `pause n1`, `resume n1`, `kill n1`, `power-cut n1`, `restart n1` | process faults; a power cut loses unsynced writes |
+//! | `pause n1 in its next step` | pauses n1 after it computes a step's outputs, before it executes them |
+//! | `slow-disk n1 500ms` | adds this latency to every sync |
+//! | `lose the reply to c1` | drops the next reply to c1 |
+//! | `clock n1 +5s`, `drift n1 -20%` | advances the clock; changes its rate |
+//! | `transfer n1 -> n2` | asks the leader n1 to transfer leadership to n2 |
+//! | `remove n5 at n1` | asks the leader n1 to remove n5 from the cluster |
+//! | `expect n1 to lead` | makes the run *unavailable* unless n1 is the leader |
+//! | `advance 100ms` | advances time |
+//! | `settle` | ends all faults, and waits until all nodes follow one leader and have applied its commits |
 //!
-//! Nodes and clients are counted from 0 in here, from 1 in scripts.
+//! Nodes and clients are numbered from 1 in scripts, and from 0 in the code.
 
 use std::time::Duration;
 
 use labrys_history::Value;
 use labrys_workloads::Op;
 
-/// One line of a script; the table above has them in the same order.
+/// One line of a script. See the table in the module documentation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     StartAll,
@@ -60,7 +60,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// Reads a line, for a cluster of `nodes`.
+    /// Parses a line for a cluster of `nodes` nodes.
     pub fn parse(line: &str, nodes: usize) -> Result<Step, String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let node = |word: &str| match numbered(word, 'n') {
@@ -70,7 +70,7 @@ impl Step {
         let client = |word: &str| {
             numbered(word, 'c')
                 .filter(|client| *client < 64)
-                .ok_or_else(|| format!("`{word}` is not a client: c1"))
+                .ok_or_else(|| format!("`{word}` is not a client. Use c1 to c64"))
         };
         Ok(match words[..] {
             ["start", "all"] => Step::StartAll,
@@ -92,7 +92,7 @@ impl Step {
                 let mut sides = sides.split(|word| *word == "|").map(side);
                 match (sides.next(), sides.next(), sides.next()) {
                     (Some(one), Some(other), None) => Step::Split(one?, other?),
-                    _ => return Err("there are two sides to a cut: cut n1 n2 | n3".to_owned()),
+                    _ => return Err("a cut has two sides: cut n1 n2 | n3".to_owned()),
                 }
             }
             ["heal"] => Step::Heal,
@@ -117,9 +117,7 @@ impl Step {
             ["advance", by] => Step::Advance(milliseconds(by)?),
             ["settle"] => Step::Settle,
             _ => {
-                return Err(format!(
-                    "`{line}` is not a step; simulator/src/scenario/step.rs has the table of them"
-                ));
+                return Err(format!("`{line}` is not a step; simulator/src/scenario/step.rs lists them"));
             }
         })
     }
@@ -129,37 +127,39 @@ fn numbered(word: &str, letter: char) -> Option<usize> {
     word.strip_prefix(letter)?.parse::<usize>().ok()?.checked_sub(1)
 }
 
-/// `100ms`, `5s`.
+/// Parses a duration such as `100ms` or `5s`.
 fn milliseconds(word: &str) -> Result<u64, String> {
     let (digits, unit) = word.split_at(word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len()));
     let duration = match (digits.parse::<u32>(), unit) {
         (Ok(number), "ms") => Duration::from_millis(u64::from(number)),
         (Ok(number), "s") => Duration::from_secs(u64::from(number)),
-        _ => return Err(format!("`{word}` is not a time: 100ms, 5s")),
+        _ => return Err(format!("`{word}` is not a duration. Use e.g. 100ms or 5s")),
     };
     Ok(duration.as_millis() as u64)
 }
 
-/// `-20%`, `+5%`.
+/// Parses a drift such as `-20%` or `+5%`.
 fn percent(word: &str) -> Result<i32, String> {
     let number = word.strip_suffix('%').and_then(|number| number.parse().ok());
     let possible = number.filter(|percent| (-100..=1000).contains(percent));
-    possible.ok_or_else(|| format!("`{word}` is not a drift: -20%, +5%"))
+    possible.ok_or_else(|| format!("`{word}` is not a drift. Use e.g. -20% or +5%"))
 }
 
 fn operation(words: &[&str]) -> Result<Op, String> {
-    let number = |word: &str| {
-        word.parse::<i64>()
-            .map(Value::Int)
-            .map_err(|_| format!("`{word}` is not a number, as values of registers are"))
-    };
+    let number =
+        |word: &str| word.parse::<i64>().map(Value::Int).map_err(|_| format!("`{word}` is not an integer"));
     let (f, key, value) = match words {
         ["read", key] => ("read", key, Value::Nil),
         ["write", key, value] => ("write", key, number(value)?),
         ["cas", key, from, to] => {
             ("cas", key, Value::Vector([number(from)?, number(to)?].into_iter().collect()))
         }
-        _ => return Err(format!("`{}` is not an operation: read x, write x 1, cas x 1 2", words.join(" "))),
+        _ => {
+            return Err(format!(
+                "`{}` is not an operation. Use e.g. read x, write x 1 or cas x 1 2",
+                words.join(" ")
+            ));
+        }
     };
     Ok(Op { f: f.into(), key: Some(Value::from(*key)), value })
 }

@@ -1,15 +1,16 @@
-//! [`shrink()`]: the smallest run that fails in the same way as a given one.
+//! Shrinking: finds a small run that fails in the same way as a given one.
 //!
-//! The faults are made explicit (who was hit, not who was meant), then the run is reduced step by step: an earlier end and beginning, fewer faults by
-//! delta debugging ([`labrys_checker::delta`]: Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002), fewer nodes hit,
-//! shorter faults, no tuning, fewer nodes, clients, keys and operations, until nothing of it helps any more or the number of runs is
-//! spent. Every step is checked by a run, and counts only if that fails by the same property or checker.
+//! First the faults' targets are replaced by the nodes that they actually hit. Then reductions are applied until none helps or
+//! the run limit is reached: an earlier end and start; fewer faults, by delta debugging ([`labrys_checker::delta`]; Zeller and
+//! Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, TSE 2002); fewer targets; shorter faults; default settings;
+//! and fewer nodes, clients, keys and operations. A reduction is kept only if the run still violates the same property or
+//! checker.
 //!
-//! If an enabled defect is the cause (the correct store passes the same run), it must stay the cause: a smaller run that the correct store
-//! does not pass either, because it lacks an option that the faults need, does not count.
+//! If an enabled defect is the cause, meaning that the correct store passes the same run, it must remain the cause. A candidate
+//! that the correct store also fails, e.g. because it lacks an option that the faults need, is rejected.
 //!
-//! Whatever is left out shifts every later random choice, as in any simulation, so that a smaller run may survive by mere luck. For
-//! that a candidate gets several seeds; the one that fails stands in the file.
+//! Any reduction shifts all later random choices, so a candidate may pass by chance. Each candidate is therefore tried with
+//! several seeds, and the one that fails is kept.
 
 mod reductions;
 
@@ -24,12 +25,12 @@ use labrys_seed::Seed;
 use crate::failure::Failure;
 use crate::run::{Simulated, run};
 
-/// How much is tried.
+/// Limits on the effort of shrinking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Simulated runs, all together.
+    /// Maximum total number of simulated runs.
     pub runs: u64,
-    /// Seeds for each candidate.
+    /// Number of seeds tried per candidate.
     pub seeds: u64,
 }
 
@@ -39,8 +40,8 @@ impl Default for Limits {
     }
 }
 
-/// How large a run is.
-#[allow(missing_docs, reason = "the names say it")]
+/// The size of a run.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
     pub faults: usize,
@@ -51,7 +52,7 @@ pub struct Size {
 }
 
 impl Size {
-    /// For people.
+    /// Formats the size for display.
     pub fn in_words(&self) -> String {
         let count = |number: usize, what: &str| match number {
             1 => format!("1 {what}"),
@@ -68,8 +69,8 @@ impl Size {
     }
 }
 
-/// What shrinking came to.
-#[allow(missing_docs, reason = "the names say it")]
+/// The result of shrinking.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Debug)]
 pub struct Shrunk {
     pub config: TestConfig,
@@ -77,28 +78,29 @@ pub struct Shrunk {
     pub before: Size,
     pub after: Size,
     pub runs: u64,
-    /// Whether nothing was left to try; otherwise the runs were spent.
+    /// Whether shrinking finished before it reached the run limit.
     pub is_minimal: bool,
 }
 
 impl Shrunk {
-    /// The text of a campaign file that gives this run.
+    /// Returns a campaign file that reproduces the shrunk run.
     pub fn to_toml(&self) -> String {
         let (before, after) = (self.before.in_words(), self.after.in_words());
         self.config.to_campaign(&format!("{}\nShrunk from {before} to {after}.", self.failure))
     }
 }
 
-/// The checkers' part of a run is limited by memory only: time would make the result another one on another machine.
+/// The checkers' memory limit. There is no time limit, which would make results depend on the machine.
 const CHECKER_BYTES: usize = 256 << 20;
 
-/// Runs `config` as shrinking and the search for defects do.
+/// Runs `config` with a deterministic checker budget and no trace.
 pub fn simulate(config: &TestConfig) -> anyhow::Result<Simulated> {
     run(config, Budget::unlimited().with_memory_limit_bytes(CHECKER_BYTES), false)
 }
 
-/// The smallest run that fails like `config`; `None` if that does not fail. `of` says by which property or checker; without it, by the
-/// first that reports a violation. `report` is called for each improvement. At most `limits.runs` runs. A candidate that cannot be run is none.
+/// Shrinks `config` using at most `limits.runs` runs, or returns `None` if it does not fail. `of` names the property or checker
+/// to preserve, and defaults to the first one violated. `report` is called on each improvement. Candidates that cannot run are
+/// skipped.
 pub fn shrink(
     config: &TestConfig,
     of: Option<&str>,
@@ -126,14 +128,14 @@ pub fn shrink(
     Ok(Some(Shrunk { config, failure, before, after: size, runs, is_minimal }))
 }
 
-/// Whether the same run of the correct store fails in the same way.
+/// Returns whether the correct store fails the same run in the same way.
 fn fails_without_defect(config: &TestConfig, of: &str) -> bool {
     let mut correct = config.clone();
     correct.defect.clear();
     simulate(&correct).is_ok_and(|simulated| Failure::first_of(&simulated.verdict, Some(of)).is_some())
 }
 
-/// The same run with the faults as they were injected.
+/// Returns `config` with its faults listed as they were injected.
 fn explicit(config: &TestConfig, simulated: &Simulated) -> TestConfig {
     let faults = simulated.schedule.iter().filter_map(|fault| {
         let planned = fault.planned.clone()?;
@@ -144,11 +146,11 @@ fn explicit(config: &TestConfig, simulated: &Simulated) -> TestConfig {
     with_faults(config, faults.into_iter().map(TimedFault::from).collect())
 }
 
-/// The same run with these faults and no others. Options that only plan faults, or only name the run directory, get their defaults.
+/// Returns `config` with exactly these faults. Options that only affect fault planning or the run directory are reset.
 fn with_faults(config: &TestConfig, faults: Vec<TimedFault>) -> TestConfig {
     let unset = TestConfig::defaults();
     TestConfig {
-        // Without a list, faults would be planned.
+        // With an empty list, the planner would generate faults.
         nemesis: if faults.is_empty() { vec!["none".to_owned()] } else { unset.nemesis },
         nemesis_interval: unset.nemesis_interval,
         outage_budget: unset.outage_budget,
@@ -173,7 +175,7 @@ fn size_of(config: &TestConfig, simulated: &Simulated) -> Size {
     }
 }
 
-/// When the last thing was recorded.
+/// Returns the time of the last client event.
 fn last_ms(simulated: &Simulated) -> u64 {
     let of_clients = |event: &&labrys_history::Event| {
         event.process != Process::observer() && event.process != Process::nemesis()
@@ -182,8 +184,8 @@ fn last_ms(simulated: &Simulated) -> u64 {
     last.map_or(0, |event| event.time_ns.div_ceil(1_000_000))
 }
 
-/// Runs a schedule with one seed after the other, the first of them its own: of what else happens at the same time, much hangs on the seed. An
-/// item is the run, if it fails. `of` says what counts as a failure; without it, any does.
+/// Replays a schedule with successive seeds, starting with its own, since the seed determines the interleaving. Yields the
+/// configuration of each run that fails, and `None` for the others. `of` restricts which failure counts.
 pub fn reproductions(
     config: &TestConfig,
     of: Option<&str>,
@@ -197,20 +199,20 @@ pub fn reproductions(
     })
 }
 
-/// There are no more runs.
-struct Spent;
+/// The run limit was reached.
+struct OutOfRuns;
 
-/// Whether a candidate fails in the same way, and is the best now.
-type Tried = Result<bool, Spent>;
+/// Whether a candidate failed in the same way and became the new best.
+type Tried = Result<bool, OutOfRuns>;
 
 /// The search for a smaller run.
 struct Search<'a> {
     best: TestConfig,
-    /// The correct store passes the same run, and has to pass the smaller ones.
+    /// Whether the correct store passes the original run, and so must pass every candidate.
     blames_defect: bool,
     failure: Failure,
     size: Size,
-    /// When the last thing happened in the best run.
+    /// Time of the last client event in the best run.
     last_ms: u64,
     runs: u64,
     limits: Limits,
@@ -218,18 +220,18 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Takes a candidate for the best if it fails in the same way with one of the seeds.
+    /// Makes `candidate` the new best if it fails in the same way with one of the seeds.
     fn accept(&mut self, candidate: TestConfig) -> Tried {
         for attempt in 0..self.limits.seeds.max(1) {
             if self.runs >= self.limits.runs {
-                return Err(Spent);
+                return Err(OutOfRuns);
             }
             let mut candidate = candidate.clone();
             if attempt > 0 {
                 candidate.seed = small(candidate.seed.fork("shrink").fork_index(attempt));
             }
             self.runs += 1;
-            // What cannot be run, or not with these options, is not a smaller failure.
+            // A candidate that cannot run is not a smaller failure.
             let Ok(simulated) = simulate(&candidate) else { return Ok(false) };
             if let Some(failure) = Failure::first_of(&simulated.verdict, Some(&self.failure.of))
                 && !(self.blames_defect && fails_without_defect(&candidate, &self.failure.of))
@@ -246,7 +248,7 @@ impl Search<'_> {
     }
 }
 
-/// A seed that can be typed again.
+/// Shortens a seed to 16 bits, so that it is easy to type.
 fn small(seed: Seed) -> Seed {
     Seed(seed.0 >> 48)
 }

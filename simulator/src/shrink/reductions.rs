@@ -1,4 +1,4 @@
-//! The steps by which a run gets smaller.
+//! The reductions that shrinking applies.
 
 use std::time::Duration;
 
@@ -6,29 +6,29 @@ use labrys_checker::delta::minimise;
 use labrys_harness::config::{Concurrency, InboundCut, SimulationOptions, TestConfig};
 use labrys_nemesis::{CLIENTS, Fault, PartitionShape, Target, TimedFault};
 
-use super::{Search, Spent, Tried, with_faults};
+use super::{OutOfRuns, Search, Tried, with_faults};
 
-/// Rounds of all steps: what one makes smaller, another may make smaller still.
-const MOST_ROUNDS: usize = 4;
-/// Ends and lengths of faults are multiples of this.
+/// Maximum number of passes over all reductions. One reduction can enable another.
+const MAX_ROUNDS: usize = 4;
+/// End times and fault durations are rounded to multiples of this.
 const GRAIN_MS: u64 = 10;
 
 impl<'a> Search<'a> {
-    /// All steps, as long as they help.
-    pub(super) fn reduce(&mut self) -> Result<(), Spent> {
+    /// Applies all reductions repeatedly while any of them helps.
+    pub(super) fn reduce(&mut self) -> Result<(), OutOfRuns> {
         let steps: [fn(&mut Search<'a>) -> Tried; 10] = [
             Search::end_earlier,
-            Search::leave_faults_out,
+            Search::remove_faults,
             Search::begin_earlier,
             Search::end_earlier,
-            Search::leave_settings_out,
-            Search::have_fewer_nodes,
-            Search::have_fewer_clients,
-            Search::target_fewer,
+            Search::reset_settings,
+            Search::reduce_nodes,
+            Search::reduce_load,
+            Search::reduce_targets,
             Search::shorten_faults,
             Search::end_earlier,
         ];
-        for _ in 0..MOST_ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             let mut helped = false;
             for step in steps {
                 helped |= step(self)?;
@@ -40,7 +40,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Takes the first candidate that fails. One that differs from the best in nothing is none.
+    /// Accepts the first candidate that fails, skipping those equal to the current best.
     fn first_of(&mut self, candidates: impl IntoIterator<Item = TestConfig>) -> Tried {
         for candidate in candidates {
             if candidate != self.best && self.accept(candidate)? {
@@ -60,7 +60,7 @@ impl<'a> Search<'a> {
         self.first_of(earlier.map(|end_ms| ending(&best, end_ms)))
     }
 
-    /// Less happens before the first fault: everything is earlier by so much.
+    /// Moves all faults earlier, to shorten the time before the first one.
     fn begin_earlier(&mut self) -> Tried {
         let best = self.best.clone();
         let first_ms = best.faults.0.iter().map(|fault| fault.at_ms).min().unwrap_or(0);
@@ -70,7 +70,7 @@ impl<'a> Search<'a> {
         self.first_of(earlier.map(|start_ms| earlier_by(&best, first_ms - start_ms)))
     }
 
-    fn leave_faults_out(&mut self) -> Tried {
+    fn remove_faults(&mut self) -> Tried {
         let faults = self.best.faults.0.clone();
         let mut is_spent = false;
         let found = minimise(&faults, &mut |subset| {
@@ -78,11 +78,11 @@ impl<'a> Search<'a> {
             is_spent |= tried.is_err();
             tried.ok()
         });
-        if is_spent { Err(Spent) } else { Ok(found.len() < faults.len()) }
+        if is_spent { Err(OutOfRuns) } else { Ok(found.len() < faults.len()) }
     }
 
-    /// Of a fault that hits several, one is spared.
-    fn target_fewer(&mut self) -> Tried {
+    /// Removes one node from each fault that targets several.
+    fn reduce_targets(&mut self) -> Tried {
         self.change_faults(|fault| match fault.fault.target() {
             Some(Target::Named(names)) if names.len() > 1 => {
                 let spared = |spared: &String| names.iter().filter(|name| *name != spared).cloned().collect();
@@ -101,7 +101,7 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Each fault in turn becomes the first of its smaller ones with which the run still fails.
+    /// Replaces each fault in turn with the first of its `smaller` variants for which the run still fails.
     fn change_faults(&mut self, smaller: impl Fn(&TimedFault) -> Vec<TimedFault>) -> Tried {
         let mut helped = false;
         for position in 0..self.best.faults.0.len() {
@@ -118,8 +118,8 @@ impl<'a> Search<'a> {
         Ok(helped)
     }
 
-    /// The usual simulator, the store's default sizes, no liveness check, and none of the store's options that are not needed.
-    fn leave_settings_out(&mut self) -> Tried {
+    /// Resets simulator and store settings to their defaults, and disables liveness checks.
+    fn reset_settings(&mut self) -> Tried {
         let mut helped = self.each_of([
             |best| vec![with_simulation(best, |simulation| simulation.core = false)],
             |best| vec![with_simulation(best, |simulation| simulation.randomize_store = false)],
@@ -140,17 +140,17 @@ impl<'a> Search<'a> {
         Ok(helped)
     }
 
-    fn have_fewer_nodes(&mut self) -> Tried {
+    fn reduce_nodes(&mut self) -> Tried {
         let best = self.best.clone();
         let fewer = [3, 4].into_iter().filter(|nodes| *nodes < best.nodes);
         self.first_of(fewer.map(|nodes| with_nodes(&best, nodes)))
     }
 
-    fn have_fewer_clients(&mut self) -> Tried {
+    fn reduce_load(&mut self) -> Tried {
         self.each_of([fewer_threads, fewer_keys, fewer_operations])
     }
 
-    /// Tries one group of candidates after the other, each made from the best run so far.
+    /// Tries each group of candidates in turn, deriving each from the best run so far.
     fn each_of<const GROUPS: usize>(&mut self, groups: [Candidates; GROUPS]) -> Tried {
         let mut helped = false;
         for group in groups {
@@ -161,7 +161,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Makes smaller runs of one.
+/// Derives smaller candidates from a run.
 type Candidates = fn(&TestConfig) -> Vec<TestConfig>;
 
 fn with_simulation(config: &TestConfig, change: fn(&mut SimulationOptions)) -> TestConfig {
@@ -191,20 +191,20 @@ fn fewer_operations(best: &TestConfig) -> Vec<TestConfig> {
     rates.map(|rate| TestConfig { rate, ..best.clone() }).collect()
 }
 
-/// The same run with another end; what would begin later is left out.
+/// Returns `config` ending at `end_ms`, without the faults that would start later.
 fn ending(config: &TestConfig, end_ms: u64) -> TestConfig {
     let config = TestConfig { time_limit: Duration::from_millis(end_ms), ..config.clone() };
     with_each_fault(&config, |fault| (fault.at_ms < end_ms).then_some(fault))
 }
 
-/// The same run with all its faults, and its end, earlier.
+/// Returns `config` with its faults and its end moved earlier.
 fn earlier_by(config: &TestConfig, by_ms: u64) -> TestConfig {
     let time_limit = config.time_limit.saturating_sub(Duration::from_millis(by_ms));
     let config = TestConfig { time_limit, ..config.clone() };
     with_each_fault(&config, |fault| Some(TimedFault { at_ms: fault.at_ms.saturating_sub(by_ms), ..fault }))
 }
 
-/// The same run with each fault of its list changed, or left out. Planned faults stay planned.
+/// Maps or removes each listed fault. Does nothing if the faults are planned rather than listed.
 fn with_each_fault(config: &TestConfig, change: impl Fn(TimedFault) -> Option<TimedFault>) -> TestConfig {
     if config.faults.0.is_empty() {
         return config.clone();
@@ -212,18 +212,18 @@ fn with_each_fault(config: &TestConfig, change: impl Fn(TimedFault) -> Option<Ti
     with_faults(config, config.faults.0.iter().cloned().filter_map(change).collect())
 }
 
-/// The same fault with another target, if it has one.
+/// Returns the fault with a new target, if it has one.
 fn aimed(timed: &TimedFault, aim: Target) -> TimedFault {
     TimedFault { fault: timed.fault.clone().aimed_at(aim), ..timed.clone() }
 }
 
-/// The same run with the first nodes only, and the faults as far as they hit those.
+/// Returns `config` with only the first `nodes` nodes, and its faults restricted to them.
 fn with_nodes(config: &TestConfig, nodes: usize) -> TestConfig {
     let is_there = |name: &str| (1..=nodes).any(|number| name == format!("n{number}"));
     let is_end = |name: &str| is_there(name) || name == CLIENTS;
     let left = |timed: TimedFault| -> Option<TimedFault> {
         match &timed.fault {
-            // Without acknowledgements of a kernel both are the same here.
+            // The simulator has no TCP acknowledgements, so all link-list shapes are equivalent.
             Fault::Partition(cut) if cut.shape.links().is_some() => {
                 let links = cut
                     .shape

@@ -5,7 +5,7 @@ use std::time::Duration;
 use labrys_seed::Seed;
 use labrys_simulator::defects::{DEFECTS, DefectFile, SearchBudget, search};
 
-/// Of each kind of fault, oracle and trial one that is found soon.
+/// One quickly found defect for each kind of fault, oracle and liveness check.
 const QUICK: &[&str] = &[
     "commit-index-not-min",
     "unclean-election",
@@ -24,7 +24,7 @@ fn quick() -> Vec<&'static DefectFile> {
 }
 
 #[test]
-fn every_defect_has_a_file_with_a_campaign_in_the_simulator_or_a_reason_why_there_is_none() {
+fn every_defect_has_a_simulated_campaign_or_a_reason_for_having_none() {
     for file in &*DEFECTS {
         let name = file.name();
         assert!(!file.exposed_by().is_empty(), "{name}");

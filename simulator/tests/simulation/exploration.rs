@@ -10,7 +10,7 @@ fn bounds(nodes: usize, highest_term: u64, restarts: u8) -> Bounds {
     Bounds { nodes, highest_term, restarts, ..Bounds::default() }
 }
 
-/// The paper's Figure 8 within reach: n1 leads, and there are four more elections.
+/// Bounds that reach figure 8 of the Raft paper: n1 leads, and there are four more elections.
 fn figure_8() -> Bounds {
     Bounds { from_leader: true, timeouts: Some(5), ..bounds(3, 4, 0) }
 }
@@ -33,7 +33,7 @@ fn options(bounds: &Bounds) -> String {
     options
 }
 
-/// 1234567 as 1,234,567.
+/// Formats 1234567 as 1,234,567.
 fn grouped(number: usize) -> String {
     let digits = number.to_string();
     let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
@@ -53,7 +53,7 @@ fn explored(bounds: &Bounds, defects: impl IntoIterator<Item = Defect>) -> Explo
     explore(bounds, defects.into_iter().collect::<Defects>()).expect("good bounds")
 }
 
-/// Explores the correct core, to the end if there is no depth, and looks the figures up in the documentation.
+/// Explores the correct core, and checks the statistics against the documentation.
 fn holds(bounds: &Bounds) {
     let explored = explored(bounds, []);
     assert_eq!(explored.violation, None);
@@ -85,7 +85,7 @@ fn three_nodes_are_safe_in_every_state_up_to_term_3() {
     holds(&bounds(3, 3, 0));
 }
 
-/// Looks the figures up in the documentation; the way to the violation, a step a line.
+/// Checks that `defect` is found as documented. Returns the counterexample, one step per line.
 fn is_found(bounds: &Bounds, defect: Defect, property: &str) -> String {
     let explored = explored(bounds, [defect]);
     let found =
@@ -99,9 +99,9 @@ fn is_found(bounds: &Bounds, defect: Defect, property: &str) -> String {
 }
 
 #[test]
-fn figure_8_is_found_on_three_nodes_by_the_shortest_way_there_is() {
+fn figure_8_is_found_on_three_nodes_with_a_shortest_counterexample() {
     let steps = is_found(&figure_8(), Defect::CommitPriorTermByCount, "leader-completeness");
-    assert!(documentation().contains(&steps), "docs/scenarios.md has another way:\n{steps}");
+    assert!(documentation().contains(&steps), "docs/scenarios.md has a different counterexample:\n{steps}");
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn each_of_these_defects_is_found() {
 }
 
 #[test]
-fn exploring_again_gives_the_same_and_a_limit_is_no_end() {
+fn exploration_is_deterministic_and_reports_hitting_the_state_limit() {
     let some = Bounds { states: 5_000, ..bounds(3, 2, 0) };
     let (one, other) = (explored(&some, []), explored(&some, []));
     assert_eq!(one, other);
@@ -123,7 +123,7 @@ fn exploring_again_gives_the_same_and_a_limit_is_no_end() {
 }
 
 #[test]
-fn bounds_that_make_no_sense_are_refused() {
+fn invalid_bounds_are_refused() {
     for (nodes, highest_term, why) in [(4, 2, "4 nodes cannot"), (3, 8, "8 is not a highest term")] {
         let refused = explore(&bounds(nodes, highest_term, 0), Defects::NONE).expect_err(why);
         assert!(refused.to_string().starts_with(why), "{refused}");

@@ -1,4 +1,4 @@
-//! The tests of the simulator, in one binary. `schedules` replays the files of `tests/schedules`.
+//! The simulator's integration tests, in one binary.
 
 mod defects;
 mod exploration;
@@ -15,13 +15,13 @@ use labrys_history::write_json_lines;
 use labrys_seed::Seed;
 use labrys_simulator::Simulated;
 
-/// The run that these options describe.
+/// Resolves TOML options into a simulated run's configuration.
 fn config(toml: &str, seed: u64) -> TestConfig {
     let options = TestOptions::parse(&format!("testbed = \"sim\"\n{toml}"), Path::new("test.toml"));
     options.expect("options").resolve(Seed(seed)).expect("a configuration")
 }
 
-/// The history as it is written.
+/// Serializes the history.
 fn bytes(simulated: &Simulated) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_json_lines(&mut bytes, simulated.history.events()).expect("written");

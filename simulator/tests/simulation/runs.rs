@@ -1,4 +1,4 @@
-//! Whole simulated runs: equal seeds give equal bytes, a correct store is always valid, each oracle detects something.
+//! Complete simulated runs: they are deterministic, the correct store is always valid, and each oracle detects a defect.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::{bytes, config};
 const ALL_FAULTS: &str =
     r#"nemesis = ["partition", "pause", "kill", "power-cut", "network", "clock", "disk", "membership"]"#;
 
-/// How many seeds: `LABRYS_SIMULATION_SEEDS`, or the default.
+/// Returns the number of seeds to run: `LABRYS_SIMULATION_SEEDS`, or `default`.
 #[allow(clippy::disallowed_methods, reason = "a test may be told how long to search")]
 fn seeds(default: u64) -> u64 {
     std::env::var("LABRYS_SIMULATION_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(default)
@@ -31,12 +31,12 @@ fn assert_valid(simulated: &Simulated, run: &str) {
 }
 
 #[test]
-fn a_seed_is_the_same_history_byte_for_byte_in_any_thread() {
+fn a_seed_gives_the_same_history_on_any_thread() {
     for seed in 0..5 {
         let here = simulate(ALL_FAULTS, seed);
         let there = std::thread::spawn(move || bytes(&simulate(ALL_FAULTS, seed))).join().expect("a run");
         assert_eq!(bytes(&here), there, "seed {seed}");
-        assert!(here.history.events().len() > 300, "seed {seed} does too little to mean anything");
+        assert!(here.history.events().len() > 300, "seed {seed} has too few events");
         assert_ne!(bytes(&here), bytes(&simulate(ALL_FAULTS, seed + 1)));
     }
 }
@@ -139,7 +139,7 @@ fn faults_wait_for_their_events_and_those_that_were_not_injected_are_reported() 
     }
 }
 
-/// The first seed of fifty on which an oracle sees `property` violated.
+/// Returns the first of 50 seeds in which an oracle detects a violation of `property`.
 fn first_seen(property: Property, toml: &str) -> Option<u64> {
     (0..50).find(|seed| {
         let simulated = simulate(toml, *seed);
@@ -149,7 +149,8 @@ fn first_seen(property: Property, toml: &str) -> Option<u64> {
 
 #[test]
 fn every_oracle_detects_a_defect() {
-    // That the commit index never falls has a test of its own: no defect breaks it. The scenario `leader-transfer` breaks a lease.
+    // Two properties are tested elsewhere: `commit-never-falls` in a unit test, and `exclusive-lease` by the `leader-transfer`
+    // scenario.
     let table = [
         (Property::ElectionSafety, "unclean-election"),
         (Property::LogMatching, "unclean-election"),
@@ -169,8 +170,8 @@ fn every_oracle_detects_a_defect() {
 }
 
 #[test]
-fn of_black_boxes_only_the_outside_counts() {
-    // A promise is broken in every run, but no disk fails, so that no client can know.
+fn black_box_runs_ignore_internal_violations() {
+    // The defect violates durability in every run, but without a disk failure no client can observe it.
     let toml = "nemesis = [\"none\"]\ndefect = [\"follower-acks-before-fsync\"]";
     let seen = simulate(toml, 1);
     assert_eq!((seen.verdict.validity, seen.ended), (Validity::Invalid, Ended::Violated));
@@ -184,14 +185,14 @@ fn of_black_boxes_only_the_outside_counts() {
 }
 
 #[test]
-fn a_cluster_that_cannot_go_on_is_unavailable_and_not_just_invalid() {
+fn a_cluster_that_makes_no_progress_is_unavailable() {
     let toml = r#"
         nemesis = ["power-cut", "kill"]
         option = ["snapshot-entries=5"]
         defect = ["snapshot-not-atomic-file"]"#;
     let simulated = (0..50).map(|seed| simulate(toml, seed));
     let mut unavailable = simulated.filter(|simulated| matches!(simulated.ended, Ended::Unavailable { .. }));
-    let found = unavailable.next().expect("half a snapshot keeps a node from starting");
+    let found = unavailable.next().expect("a partial snapshot keeps a node from starting");
     let check =
         found.verdict.checks.iter().find(|check| check.checker == "available").expect("its own verdict");
     assert_eq!(check.validity, Validity::Invalid);

@@ -1,4 +1,4 @@
-//! Every scenario ends as its file says, on the clean store and with each of its defects.
+//! Every scenario gives its expected verdict, with the correct store and with each of its defects.
 
 use labrys_checker::verdict::Validity;
 use labrys_simulator::scenario::{SCENARIOS, Scenario, ScenarioRun};
@@ -25,7 +25,7 @@ fn in_words(scenario_run: &ScenarioRun) -> String {
 }
 
 #[test]
-fn a_file_is_what_its_name_says_and_explains_itself_in_two_paragraphs() {
+fn each_scenario_is_named_after_its_file_and_has_two_paragraphs() {
     for ((name, _), scenario) in SCENARIOS.iter().zip(all()) {
         assert_eq!((scenario.name.as_str(), scenario.explanation.len()), (*name, 2));
     }
@@ -48,7 +48,7 @@ fn the_correct_store_is_valid_in_every_scenario() {
 }
 
 #[test]
-fn every_defect_shows_in_its_scenario_as_the_file_says() {
+fn every_scenario_exposes_its_defects_as_expected() {
     let mut wrong = Vec::new();
     for scenario in all() {
         assert!(!scenario.defect.is_empty(), "{} shows nothing", scenario.name);
@@ -70,7 +70,7 @@ fn every_defect_shows_in_its_scenario_as_the_file_says() {
 }
 
 #[test]
-fn playing_a_scenario_again_gives_the_same_bytes() {
+fn scenarios_are_deterministic() {
     let play = || {
         let scenario_run = Scenario::named("figure-8").expect("named").run(&[]).expect("played");
         (bytes(&scenario_run.simulated), scenario_run.steps, scenario_run.simulated.trace)
@@ -79,9 +79,9 @@ fn playing_a_scenario_again_gives_the_same_bytes() {
 }
 
 #[test]
-fn a_clock_beyond_the_bound_breaks_the_clean_store_as_the_file_of_leases_says() {
+fn drift_beyond_the_bound_breaks_lease_reads_in_the_correct_store() {
     let (_, text) = SCENARIOS.iter().find(|(name, _)| *name == "lease-and-drift").expect("there");
-    // The last heartbeat is at another time then: n2 or n3 is elected without help.
+    // The extra drift shifts the last heartbeat, so n2 or n3 is elected without an `elect` step.
     let slower = text.replace("drift n1 -9%", "drift n1 -40%").replace("elect n2", "advance 500ms");
     let scenario_run = Scenario::parse("slower", &slower).expect("a scenario").run(&[]).expect("played");
     assert_eq!(scenario_run.seen_by, ["exclusive-lease", "linearizable"], "{}", in_words(&scenario_run));

@@ -1,7 +1,7 @@
-//! Shrunk schedules, each of a run that showed a defect: it still does, and the correct store bears the same faults.
+//! Replays shrunk schedules. Each must still expose its defect, and the correct store must pass under the same faults.
 //!
-//! A run is a function of its file and of the code: when the simulator or the store changes, other things may happen at the same times,
-//! and a file may have to be found again:
+//! A run depends on the code as well as on its file. A change to the simulator or the store can shift events, and the file must
+//! then be regenerated:
 //! `labrys defects --testbed sim --only NAME --no-correct-store --schedules simulator/tests/schedules`.
 
 use std::path::{Path, PathBuf};
@@ -12,10 +12,10 @@ use labrys_seed::Seed;
 use labrys_simulator::failure::Failure;
 use labrys_simulator::shrink::simulate;
 
-/// No file has more faults than these.
-const MOST_STEPS: usize = 12;
+/// Maximum number of faults in a schedule.
+const MAX_FAULTS: usize = 12;
 
-/// Every file, with its text.
+/// Returns the path and contents of every schedule.
 #[allow(clippy::disallowed_methods, reason = "a test reads its own files")]
 fn files() -> Vec<(PathBuf, String)> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/schedules");
@@ -38,7 +38,7 @@ fn every_schedule_shows_its_defect_by_the_named_property_and_is_valid_without_it
         let violates = config.simulation.violates.clone().expect(name);
         assert!(config.is_simulated() && config.defect == [name], "{name}: {config:?}");
         let steps = config.faults.0.len();
-        assert!((1..=MOST_STEPS).contains(&steps), "{name}: {steps} steps");
+        assert!((1..=MAX_FAULTS).contains(&steps), "{name}: {steps} steps");
         assert!(text.starts_with("# "), "{name} does not say what happens");
         let defective = simulate(&config).expect(name);
         let failures = Failure::all(&defective.verdict);

@@ -1,4 +1,4 @@
-//! Shrinking: what is left fails in the same way, is smaller, and reads back as the same run.
+//! A shrunk run fails in the same way, is smaller, and round-trips through its TOML file.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ fn campaign(defect: &str, run: u64, is_defective: bool) -> TestConfig {
     file.simulated(seed_of(1, run), is_defective).expect("a configuration").expect("a campaign")
 }
 
-/// Of the first failing run of a defect.
+/// Shrinks the first failing run of a defect.
 fn shrunk(defect: &str, limits: Limits) -> Shrunk {
     let mut shrunk = (0..50)
         .filter_map(|run| shrink(&campaign(defect, run, true), None, limits, &mut |_, _| ()).expect("runs"));
@@ -40,7 +40,7 @@ fn a_shrunk_run_fails_in_the_same_way_is_smaller_and_reads_back_as_the_same_run(
 }
 
 #[test]
-fn shrinking_is_deterministic_and_keeps_to_its_number_of_runs() {
+fn shrinking_is_deterministic_and_respects_the_run_limit() {
     let limits = Limits { runs: 12, seeds: 2 };
     let (one, other) = (shrunk("quorum-off-by-one", limits), shrunk("quorum-off-by-one", limits));
     assert_eq!(one.to_toml(), other.to_toml());

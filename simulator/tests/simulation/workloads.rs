@@ -1,4 +1,4 @@
-//! Leases, sessions, watches and transactions, from the workload to the verdict: a few short runs of the correct store, and of one with each defect.
+//! End-to-end tests of leases, sessions, watches and transactions: a few short runs of the correct store and of each defect.
 
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_simulator::failure::Failure;
@@ -19,13 +19,13 @@ fn by<'a>(checker: &str, verdict: &'a Verdict) -> &'a CheckVerdict {
     found.unwrap_or_else(|| panic!("{checker} has not checked it"))
 }
 
-/// Whether one of ten seeds shows it.
+/// Returns whether `shows` holds for any of ten seeds.
 fn is_seen(shows: impl FnMut(u64) -> bool) -> bool {
     (1..=10).any(shows)
 }
 
 #[test]
-fn keys_last_as_long_as_their_leases_unless_each_node_goes_by_its_own_clock() {
+fn leases_expire_consistently_unless_nodes_use_their_own_clocks() {
     for seed in 1..=3 {
         let options = "time-limit = \"10s\"\nnemesis = [\"none\"]";
         let verdict = run("lease", options, seed);
@@ -37,8 +37,8 @@ fn keys_last_as_long_as_their_leases_unless_each_node_goes_by_its_own_clock() {
 }
 
 #[test]
-fn sessions_end_at_the_same_entry_on_all_nodes_unless_each_node_goes_by_its_own_clock() {
-    // Clients that give up leave their sessions behind. In half of the runs, these end before the run does.
+fn sessions_expire_consistently_unless_nodes_use_their_own_clocks() {
+    // Clients that time out abandon their sessions. In half of the runs, these expire before the run ends.
     let options = "time-limit = \"60s\"\nnemesis = [\"pause\"]\nnemesis-interval = \"1s\"\noperation-timeout = \"300ms\"\nrate = 50.0";
     for seed in 1..=3 {
         let verdict = run("register", options, seed);
@@ -50,7 +50,7 @@ fn sessions_end_at_the_same_entry_on_all_nodes_unless_each_node_goes_by_its_own_
 }
 
 #[test]
-fn watches_miss_nothing_whatever_happens_to_their_nodes_unless_they_are_resumed_with_a_gap() {
+fn watches_survive_faults_unless_they_resume_with_a_gap() {
     let run = |seed, more: &str| run("watch", &format!("rate = 300.0\ntime-limit = \"10s\"\n{more}"), seed);
     for (seed, nemesis) in [(1, "none"), (2, "kill"), (3, "pause"), (4, "partition")] {
         let verdict = run(seed, &format!("nemesis = [\"{nemesis}\"]"));
@@ -81,7 +81,7 @@ fn with_snapshot_isolation_write_skew_is_possible_and_allowed() {
 }
 
 #[test]
-fn each_defect_of_transactions_is_found_by_what_clients_see() {
+fn each_transaction_defect_is_visible_to_clients() {
     for (workload, checker, defect) in [
         ("list-append", "isolation", "txn-not-atomic"),
         ("list-append", "isolation", "txn-commit-skips-write-check"),
@@ -101,7 +101,7 @@ fn each_defect_of_transactions_is_found_by_what_clients_see() {
 }
 
 #[test]
-fn clients_see_what_they_have_written_unless_each_node_answers_reads_by_itself() {
+fn session_guarantees_hold_unless_followers_serve_local_reads() {
     let options = "nemesis = [\"partition\"]\nnemesis-interval = \"1s\"\ntime-limit = \"10s\"\nrate = 100.0\nkey-count = 2\n\
                    option = [\"clients=own-node\"]";
     let checked = |seed, defect: &str| {

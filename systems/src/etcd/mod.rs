@@ -22,7 +22,7 @@ use serde::Deserialize;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use crate::registers::{Response, CONNECT_TIMEOUT, RegisterProtocol, decode};
+use crate::registers::{CONNECT_TIMEOUT, RegisterProtocol, Response, decode};
 
 pub use client::Client;
 
@@ -171,7 +171,7 @@ impl Source {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::loopback::{UNSENT, assert_prefixes, unused_address, outcomes_at};
+    use crate::loopback::{UNSENT, assert_prefixes, outcomes_at, unused_address};
 
     #[test]
     fn only_errors_before_a_proposal_are_definite() {

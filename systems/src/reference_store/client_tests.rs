@@ -7,7 +7,7 @@ use labrys_store::machine::Revision;
 use labrys_store::raft::{Defects, LogIndex};
 
 use super::*;
-use crate::loopback::{format_outcome, endpoints, node, unused_address};
+use crate::loopback::{endpoints, format_outcome, node, unused_address};
 use crate::reference_store::one_replica::Store;
 
 const TABLE: &str = include_str!("../../labrys-store/client-errors.md");

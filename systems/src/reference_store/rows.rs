@@ -60,7 +60,8 @@ mod tests {
     /// Returns the outcome of an insertion that races with another one under the same key.
     fn with_concurrent(defects: Defects, isolation: Isolation) -> Outcome {
         let mut store = Store::new(defects);
-        let (mut execution, next) = Execution::begin(insertion(1, 1), TransactionMode::Interactive(isolation));
+        let (mut execution, next) =
+            Execution::begin(insertion(1, 1), TransactionMode::Interactive(isolation));
         let next = store.drive(&mut execution, next, 1);
         assert!(matches!(store.run(insertion(1, 2), TransactionMode::OneShot), Outcome::Ok(_)));
         match store.drive(&mut execution, next, 100) {

@@ -287,7 +287,10 @@ impl WorkloadOptions {
 }
 
 /// Returns a generator that retries `last` on each key in `0..used` until it is `ok`. `used` is read lazily.
-pub(crate) fn final_phase(used: Arc<AtomicI64>, last: impl Fn(&Value) -> Op + Send + 'static) -> BoxGenerator {
+pub(crate) fn final_phase(
+    used: Arc<AtomicI64>,
+    last: impl Fn(&Value) -> Op + Send + 'static,
+) -> BoxGenerator {
     let mut next = 0;
     let used_keys = std::iter::from_fn(move || {
         (next < used.load(Ordering::SeqCst)).then(|| {

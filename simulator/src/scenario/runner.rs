@@ -1,4 +1,4 @@
-//! [`Stage`]: carries out a script, step by step, in a simulated world in which everything takes a fixed time.
+//! Executes a scenario's script in a simulated world with fixed latencies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,42 +18,42 @@ use crate::failure::Failure;
 use crate::run::{Ended, check_world, node_options};
 use crate::world::{Event, ProcessFault, World, position};
 
-/// A step that was done.
-#[allow(missing_docs, reason = "the names say it")]
+/// An executed step.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Reported {
-    /// When it began, in the world's nanoseconds.
+    /// Simulated time at which the step began.
     pub at_ns: u64,
     pub step: String,
-    /// What came of it, if that is not what it says.
+    /// The step's result. Empty if there is nothing to report.
     pub happened: String,
 }
 
-/// While what a node was in trouble.
-#[allow(missing_docs, reason = "the names say it")]
+/// A period during which a node was affected by a fault.
+#[allow(missing_docs, reason = "the field names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Interval {
     pub node: usize,
-    /// From when, in the world's nanoseconds.
+    /// Start, in simulated time.
     pub from_ns: u64,
-    /// Until when; `None`: to the end.
+    /// End, or `None` if it lasted until the end of the run.
     pub to_ns: Option<u64>,
     pub label: String,
 }
 
-/// The world, and what the script has done to it.
-pub(super) struct Stage {
+/// The simulated world and the script's progress in it.
+pub(super) struct ScriptRunner {
     world: World,
     cuts: u64,
     intervals: Vec<Interval>,
     steps: Vec<Reported>,
     /// The node of each client.
-    homes: BTreeMap<usize, usize>,
-    /// How each client's last operation ended.
+    client_nodes: BTreeMap<usize, usize>,
+    /// The outcome of each client's last operation.
     ended: BTreeMap<usize, String>,
     is_settled: bool,
     /// The first expectation that was not met.
-    disappointed: Option<String>,
+    failed_expectation: Option<String>,
 }
 
 fn id_of(node: usize) -> NodeId {
@@ -61,15 +61,15 @@ fn id_of(node: usize) -> NodeId {
 }
 
 const MILLISECOND: u64 = 1_000_000;
-const MOMENT_NS: u64 = 1_000;
-/// The fault that the script's own doings are.
+const STEP_GAP_NS: u64 = 1_000;
+/// Fault ID for the faults that the script injects.
 const SCRIPT: u64 = u64::MAX - 1;
-/// How long an election or the end of an operation is waited for.
-const PATIENCE_MS: u64 = 5_000;
+/// How long to wait for an operation to complete.
+const OPERATION_WAIT_MS: u64 = 5_000;
 const ELECTION_MS: u64 = 50;
 
-impl Stage {
-    pub fn new(config: &TestConfig, one_entry_per_message: bool) -> Result<Stage, ConfigError> {
+impl ScriptRunner {
+    pub fn new(config: &TestConfig, one_entry_per_message: bool) -> Result<ScriptRunner, ConfigError> {
         let of_node = node_options(config)?;
         let options = |id| {
             let mut options = of_node(id);
@@ -82,30 +82,30 @@ impl Stage {
         world.trace.is_kept = true;
         world.origin_ns = 0;
         world.is_exact = true;
-        Ok(Stage {
+        Ok(ScriptRunner {
             world,
             cuts: 0,
             intervals: Vec::new(),
             steps: Vec::new(),
-            homes: BTreeMap::new(),
+            client_nodes: BTreeMap::new(),
             ended: BTreeMap::new(),
             is_settled: false,
-            disappointed: None,
+            failed_expectation: None,
         })
     }
 
-    /// Does a step, and notes what came of it.
+    /// Executes a step and records its result.
     pub fn perform(&mut self, line: String, step: Step) -> Result<(), String> {
-        // A moment later than what has ended: what begins at the same time as something else ends is concurrent with it.
-        self.pass(MOMENT_NS);
+        // Advance time slightly: an operation that starts at the instant another ends would be concurrent with it.
+        self.pass(STEP_GAP_NS);
         let at_ns = self.world.now_ns;
         self.is_settled = step == Step::Settle || (self.is_settled && !changes_faults(&step));
-        let happened = self.carry_out(step)?;
+        let happened = self.execute(step)?;
         self.steps.push(Reported { at_ns, step: line, happened });
         Ok(())
     }
 
-    fn carry_out(&mut self, step: Step) -> Result<String, String> {
+    fn execute(&mut self, step: Step) -> Result<String, String> {
         match step {
             Step::StartAll => {
                 (0..self.world.nodes.len()).for_each(|node| self.world.start(node));
@@ -133,7 +133,7 @@ impl Stage {
             Step::Deliver(from, to) => self.world.release_link(from, to),
             Step::Pause(node) => {
                 self.begin(node, "stopped");
-                self.world.nodes[node].stopped_by.insert(SCRIPT);
+                self.world.nodes[node].paused_by.insert(SCRIPT);
             }
             Step::PauseMidway(node) => {
                 self.begin(node, "stopped");
@@ -181,9 +181,9 @@ impl Stage {
         self.pass_until(until_ns, |_| false);
     }
 
-    /// Time passes until something is so, but not beyond a moment. Whether it is so.
-    fn pass_until(&mut self, until_ns: u64, holds: impl Fn(&Stage) -> bool) -> bool {
-        self.world.agenda.plan(until_ns, Event::Schedule);
+    /// Advances the simulation until `holds` is true or the time is `until_ns`. Returns whether it holds.
+    fn pass_until(&mut self, until_ns: u64, holds: impl Fn(&ScriptRunner) -> bool) -> bool {
+        self.world.event_queue.push(until_ns, Event::Schedule);
         loop {
             self.collect();
             if holds(self) {
@@ -212,28 +212,32 @@ impl Stage {
     fn time_out(&mut self, node: usize) {
         let (now_ns, timeout_ns) = (self.world.now_ns, self.world.election_timeout_ns());
         self.world.trace.mark(now_ns, node, "election timeout");
-        // No node waits for as long.
+        // Longer than any randomized election timeout.
         self.world.nodes[node].clock.jump(now_ns, 3 * timeout_ns);
         self.world.wake(node);
     }
 
     fn elect(&mut self, node: usize) -> String {
         self.time_out(node);
-        let leads = move |stage: &Stage| stage.world.leads(node);
+        let leads = move |runner: &ScriptRunner| runner.world.leads(node);
         let before = self.world.term_of(node);
         let until_ns = self.world.now_ns + ELECTION_MS * MILLISECOND;
-        if self.pass_until(until_ns, |stage| leads(stage) && stage.world.term_of(node) > before) {
+        if self.pass_until(until_ns, |runner| leads(runner) && runner.world.term_of(node) > before) {
             return format!("n{} leads term {}", node + 1, self.world.term_of(node));
         }
         format!("n{} is not elected", node + 1)
     }
 
     fn ask(&mut self, client: usize, node: usize, op: Op) -> Result<(), String> {
-        let home = *self.homes.entry(client).or_insert(node);
+        let home = *self.client_nodes.entry(client).or_insert(node);
         if home != node {
-            return Err(format!("c{} is at n{}; another node needs another client", client + 1, home + 1));
+            return Err(format!(
+                "c{} is bound to n{}; use another client for another node",
+                client + 1,
+                home + 1
+            ));
         }
-        if self.world.clients[client].under_way.is_some() {
+        if self.world.clients[client].in_flight.is_some() {
             return Err(format!("c{} has an operation in flight; wait for it first", client + 1));
         }
         self.ended.remove(&client);
@@ -245,12 +249,12 @@ impl Stage {
     }
 
     fn wait_for(&mut self, client: usize) -> Result<String, String> {
-        let until_ns = self.world.now_ns + PATIENCE_MS * MILLISECOND;
-        let is_over = move |stage: &Stage| stage.ended.contains_key(&client);
+        let until_ns = self.world.now_ns + OPERATION_WAIT_MS * MILLISECOND;
+        let is_over = move |runner: &ScriptRunner| runner.ended.contains_key(&client);
         if self.pass_until(until_ns, is_over) {
             return Ok(self.ended.get(&client).cloned().unwrap_or_default());
         }
-        Err(format!("c{} has no operation that could end", client + 1))
+        Err(format!("c{} has no operation to wait for", client + 1))
     }
 
     fn cut(&mut self, links: BTreeSet<(usize, usize)>) {
@@ -282,7 +286,7 @@ impl Stage {
 
     fn resume(&mut self, node: usize) {
         self.world.pending_faults.remove(&node);
-        if self.world.nodes[node].stopped_by.remove(&SCRIPT) {
+        if self.world.nodes[node].paused_by.remove(&SCRIPT) {
             self.end(|interval| interval.node == node && interval.label == "stopped");
             self.world.resume(node);
         }
@@ -303,9 +307,10 @@ impl Stage {
     }
 
     fn expect_leader(&mut self, node: usize) -> String {
-        let found = self.world.in_words();
+        let found = self.world.describe_nodes();
         if !self.world.leads(node) {
-            self.disappointed.get_or_insert_with(|| format!("n{} was to lead, but {found}", node + 1));
+            self.failed_expectation
+                .get_or_insert_with(|| format!("n{} was expected to lead, but {found}", node + 1));
         }
         found
     }
@@ -318,27 +323,29 @@ impl Stage {
                 self.restart(node);
             }
         }
-        let patience_ns = u64::try_from(self.world.config.recovery_timeout.as_nanos()).unwrap_or(u64::MAX);
-        let until_ns = self.world.now_ns.saturating_add(patience_ns);
-        self.pass_until(until_ns, |stage| stage.world.members_are_whole());
-        self.world.in_words()
+        let timeout_ns = u64::try_from(self.world.config.recovery_timeout.as_nanos()).unwrap_or(u64::MAX);
+        let until_ns = self.world.now_ns.saturating_add(timeout_ns);
+        self.pass_until(until_ns, |runner| runner.world.members_have_converged());
+        self.world.describe_nodes()
     }
 
-    /// The end: all is well again, replicas are compared, and the history is checked.
+    /// Heals all faults, compares the replicas, and checks the history.
     pub fn finish(mut self, budget: Budget<'_>) -> anyhow::Result<ScenarioRun> {
         if !self.is_settled {
             let at_ns = self.world.now_ns;
             let happened = self.settle();
             self.steps.push(Reported { at_ns, step: "settle".to_owned(), happened });
         }
-        let until_ns = self.world.now_ns + 2 * PATIENCE_MS * MILLISECOND;
-        self.pass_until(until_ns, |stage| stage.world.threads.is_idle() && stage.world.members_are_whole());
-        let ended = match (self.disappointed.take(), self.world.members_are_whole()) {
+        let until_ns = self.world.now_ns + 2 * OPERATION_WAIT_MS * MILLISECOND;
+        self.pass_until(until_ns, |runner| {
+            runner.world.threads.is_idle() && runner.world.members_have_converged()
+        });
+        let ended = match (self.failed_expectation.take(), self.world.members_have_converged()) {
             (Some(what), _) => Ended::Unavailable { what },
             (None, true) => self.world.observe_finally(),
-            (None, false) => Ended::Unavailable { what: self.world.in_words() },
+            (None, false) => Ended::Unavailable { what: self.world.describe_nodes() },
         };
-        let Stage { world, steps, intervals, .. } = self;
+        let ScriptRunner { world, steps, intervals, .. } = self;
         let simulated = check_world(world, ended, budget)?;
         let failures = Failure::all(&simulated.verdict).into_iter();
         let seen_by: BTreeSet<String> = failures.map(|failure| failure.of).collect();
@@ -346,7 +353,7 @@ impl Stage {
     }
 }
 
-/// Whether a step leaves something that is not well.
+/// Returns whether the cluster must settle again after `step`.
 fn changes_faults(step: &Step) -> bool {
     !matches!(
         step,
@@ -360,19 +367,19 @@ fn changes_faults(step: &Step) -> bool {
 }
 
 impl World {
-    /// All members, as the newest leader knows them, follow it, and have applied what it has committed. (A node that was removed does
-    /// as it likes.)
-    fn members_are_whole(&self) -> bool {
+    /// Returns whether all members in the newest leader's configuration follow it and have applied its commits. Removed nodes are
+    /// ignored.
+    fn members_have_converged(&self) -> bool {
         let Some((_, leader)) = self.leading().first().copied() else { return false };
         let (Some(newest), Some(process)) = (self.status_of(leader), &self.nodes[leader].process) else {
             return false;
         };
-        let is_whole = |status: Status| {
+        let has_converged = |status: Status| {
             (status.term, status.leader) == (newest.term, newest.leader) && status.applied >= newest.commit
         };
         process.replica.raft().membership().members().into_iter().all(|member| {
             let node = position(member);
-            self.nodes[node].is_running() && self.status_of(node).is_some_and(is_whole)
+            self.nodes[node].is_running() && self.status_of(node).is_some_and(has_converged)
         })
     }
 
