@@ -40,6 +40,13 @@ impl Failure {
         Failure { code: ENVIRONMENT, error: error.into() }
     }
 
+    /// A signal arrived before the command had finished, and no run recorded it. The result is unknown.
+    pub fn interrupted() -> Failure {
+        let received = labrys_harness::interrupt::received();
+        let error = received.map_or_else(|| anyhow::anyhow!("interrupted by a signal"), anyhow::Error::new);
+        Failure { code: of(Validity::Unknown), error }
+    }
+
     /// Says it on standard error, in one paragraph, and gives the code.
     pub fn report(&self) -> ExitCode {
         eprintln!("labrys: {}", in_words(&self.error));

@@ -81,11 +81,15 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Writes all files. An error of the command is a result, too.
+    /// Writes all files. An error of the command is a result, too. An interrupted command never succeeds.
     ///
     /// # Errors
     /// That of the command, or that of a file that cannot be written, unless there is a violation.
     pub fn finish(mut self, outcome: Outcome) -> Outcome {
+        let outcome = match outcome {
+            Ok(0) if labrys_harness::interrupt::received().is_some() => Err(Failure::interrupted()),
+            outcome => outcome,
+        };
         if let Err(failure) = &outcome {
             self.add(Suite::failed("labrys", &exit::in_words(&failure.error)));
         }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use common::{
-    Finished, INVALID, binary, eventually, finish, has_operations, labrys, left_since, run, traces, verdict,
+    Finished, INVALID, binary, finish, labrys, left_since, run, traces, verdict,
     whole_machine,
 };
 use serde_json::Value;
@@ -160,23 +160,6 @@ fn a_repeated_run_ends_with_the_share_that_fails_and_does_not_suggest_to_repeat_
     let printed = finished.expect_words(&["2 of 2 runs with seed 5 were invalid"]).printed();
     assert_eq!(printed.matches("INVALID  labrys").count(), 2, "{printed}");
     assert!(!printed.contains("\nnext "), "{printed}");
-}
-
-#[test]
-fn a_run_under_a_process_supervisor_ends_on_sigterm_and_still_has_a_verdict() {
-    let _machine = whole_machine();
-    let directory = tempfile::tempdir().unwrap();
-    let before = traces();
-    let mut test =
-        labrys(directory.path(), &format!("{USUAL_TEST} --nodes 3 --time-limit 600s --nemesis none"));
-    let mut child = test.stderr(Stdio::null()).stdout(Stdio::null()).spawn().unwrap();
-    let run = directory.path().join("labrys-runs/latest");
-    eventually(30, "operations are recorded", || has_operations(&run.join("history.jsonl")));
-    assert!(Command::new("kill").args(["-TERM", &child.id().to_string()]).status().unwrap().success());
-    let status = child.wait().unwrap();
-    assert_eq!(status.code(), Some(0), "stopped early, the run is checked on what it saw");
-    assert_eq!(verdict(&run)["validity"], "valid");
-    assert_eq!(left_since(&before), Vec::<String>::new());
 }
 
 #[test]

@@ -105,9 +105,7 @@ fn check_what_was_recorded(directory: &Path, case: &str) -> bool {
     let Ok(text) = fs::read_to_string(latest.join("history.jsonl")) else { return false };
     let has_recorded = text.contains(r#""kind":"ok""#);
     let checked = run(directory, "check labrys-runs/latest/history.jsonl --model cas-register");
-    // Unknown where the run was cut off before it had exercised anything; never a violation, never unreadable.
-    let is_expected = checked.code == Some(UNKNOWN) || (has_recorded && checked.code == Some(0));
-    assert!(is_expected, "{case}: {checked:?}");
+    assert_eq!(checked.code, Some(UNKNOWN), "{case}: {checked:?}");
     // There was no verdict, and the report comes to one.
     let report = run(directory, "report labrys-runs/latest");
     assert!(report.code == Some(UNKNOWN) && latest.join("report/index.html").is_file(), "{case}: {report:?}");

@@ -9,7 +9,7 @@ use thiserror::Error;
 use crate::budget::Budget;
 use crate::invariants::{
     Available, FINAL_READS, FaultCoverage, FaultsOverlapped, LeasesLast, LocksExclude, NO_CRASHES,
-    NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE,
+    NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED, RecordedFinding,
 };
 use crate::linearizable::{Algorithm, FromInitial, Initial};
 use crate::model::ModelError;
@@ -117,18 +117,19 @@ impl<'a> CheckConfig<'a> {
     /// What every run of the harness is checked by besides its workload's own checkers: statistics, the invariants that its
     /// observer's events speak of, and, where faults were asked for, whether any met an operation.
     #[must_use]
-    pub fn with_run_checkers(self, faults_requested: bool) -> CheckConfig<'a> {
-        self.with(Statistics).with_harness_checkers(faults_requested)
+    pub fn with_run_checkers(self, history: &History, faults_requested: bool) -> CheckConfig<'a> {
+        self.with(Statistics).with_harness_checkers(history, faults_requested)
     }
 
-    fn with_harness_checkers(self, faults_requested: bool) -> CheckConfig<'a> {
-        self.with(ONE_LEADER_PER_TERM)
+    fn with_harness_checkers(self, history: &History, faults_requested: bool) -> CheckConfig<'a> {
+        let config = self.with(RUN_COMPLETED).with(ONE_LEADER_PER_TERM)
             .with(REPLICAS_AGREE)
             .with(NO_CRASHES)
             .with(NODE_INVARIANTS)
             .with(FaultsOverlapped { requested: faults_requested })
             .with(RECOVERY)
-            .with(FINAL_READS)
+            .with(FINAL_READS);
+        RecordedFinding::all_in(history).fold(config, CheckConfig::with)
     }
 
     /// The same without the checkers of what the system does not show: leaders, digests, and invariants of its own. Otherwise they would look as
@@ -158,7 +159,7 @@ impl<'a> CheckConfig<'a> {
     pub fn with_checkers_of_harness(self, history: &History) -> CheckConfig<'a> {
         let has_faults = !applied_faults(history).is_empty();
         let checked = match history.named(Process::OBSERVER).next() {
-            Some(_) => self.with_harness_checkers(has_faults).that_can_tell(history),
+            Some(_) => self.with_harness_checkers(history, has_faults).that_can_tell(history),
             None if has_faults => self.with(FaultsOverlapped { requested: true }),
             None => self,
         };

@@ -14,6 +14,10 @@
 //! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault that waited in vain: for an event, in words, or for the nemesis, which was busy or had spent the outage budget |
 //! | `retried-writes` | `12` | how often clients sent a write again although an earlier attempt may have taken effect; only reports read it |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | how far n1's clock is ahead of the machine's, as it reads them itself |
+//! | `finding` | `{"check": "log-matching", "validity": "invalid", "reason": "…"}` | the result of a check that is possible only during the run, e.g. by an oracle of the simulator |
+//! | `run-started` | `null` | first event of a real run; a simulated run begins with `leader` |
+//! | `stopped-early` | `{"what": "interrupted by SIGTERM after 6.0 s"}` | a signal or `--fail-fast` stopped the run before its time limit |
+//! | `run-ended` | `null` | last event of every run; without it, the history is truncated |
 //!
 //! Events of the observer with other functions are for other readers and are passed over. One with these functions and
 //! another shape is an error of whoever wrote the history, not a violation.
@@ -24,10 +28,34 @@
 //! pause shows when it is applied, a partition by the packets that it has dropped when it is undone). An event without a phase
 //! counts as both, one with an error (the fault could not be applied) as neither.
 
-use labrys_history::{History, Process, Value};
+use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;
 
 use crate::check::CheckError;
+use crate::verdict::Validity;
+
+/// Function of the event that [`finding`] returns.
+pub const FINDING: &str = "finding";
+/// Function of the first event of a real run.
+pub const RUN_STARTED: &str = "run-started";
+/// Function of the event that says why a run was stopped before its time limit.
+pub const STOPPED_EARLY: &str = "stopped-early";
+/// Function of the last event of a run.
+pub const RUN_ENDED: &str = "run-ended";
+
+/// Returns the event that records the result of a check made during the run. [`RecordedFinding`](crate::invariants::RecordedFinding) puts it
+/// into the verdict.
+#[must_use]
+pub fn finding(check: &str, validity: Validity, reason: &str) -> Draft {
+    let validity = match validity {
+        Validity::Valid => "valid",
+        Validity::Unknown => "unknown",
+        Validity::Invalid => "invalid",
+    };
+    let fields = [("check", check), ("validity", validity), ("reason", reason)];
+    let value = Value::fields(fields.map(|(name, text)| (name, Value::from(text))));
+    Draft::new(Process::observer(), EventKind::Info, FINDING, value)
+}
 
 /// A fault that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,18 +131,23 @@ pub(crate) fn observed<T>(
     expected: &'static str,
     read: impl Fn(&Value) -> Option<T>,
 ) -> Result<Vec<(u64, T)>, CheckError> {
-    let mut seen = Vec::new();
-    for event in history.named(Process::OBSERVER).filter(|event| &*event.f == f) {
-        let read = read(&event.value).ok_or_else(|| CheckError::Convention {
-            event: event.index,
-            process: Process::OBSERVER,
-            f: f.to_owned(),
-            expected,
-            found: event.value.to_string(),
-        })?;
-        seen.push((event.index, read));
-    }
-    Ok(seen)
+    let events = history.named(Process::OBSERVER).filter(|event| &*event.f == f);
+    events.map(|event| Ok((event.index, parse_event(event, expected, &read)?))).collect()
+}
+
+/// Parses the value of an observer event. `expected` describes its shape, for the error.
+pub(crate) fn parse_event<T>(
+    event: &Event,
+    expected: &'static str,
+    parse: impl Fn(&Value) -> Option<T>,
+) -> Result<T, CheckError> {
+    parse(&event.value).ok_or_else(|| CheckError::Convention {
+        event: event.index,
+        process: Process::OBSERVER,
+        f: event.f.to_string(),
+        expected,
+        found: event.value.to_string(),
+    })
 }
 
 /// Words in the line of a log that says why a program ended. The first ones are the clearest: others are also in logs of programs that go on.

@@ -69,20 +69,31 @@ pub(crate) fn functions<'h>(operations: &[Operation<'h>], first: usize) -> Vec<F
     functions
 }
 
-/// Why the functions of a run prove nothing, if that is so.
-fn vacuity(functions: &[Function<'_>]) -> Option<String> {
+/// Returns why the operations prove nothing, if some function never succeeded. Each such function is reported with its own most frequent error.
+fn vacuity(functions: &[Function<'_>], operations: &[Operation<'_>]) -> Option<String> {
     if functions.is_empty() {
         return Some("the history has no client operations".to_owned());
     }
-    if functions.iter().all(|function| function.counts.ok == 0) {
-        return Some("no operation succeeded".to_owned());
+    let none_succeeded = functions.iter().all(|function| function.counts.ok == 0);
+    let never_ok = functions.iter().filter(|function| {
+        function.counts.ok == 0 && (none_succeeded || !MAY_ALWAYS_FAIL.contains(&function.name))
+    });
+    let mut attempts: BTreeMap<&str, Vec<Operation<'_>>> =
+        never_ok.map(|function| (function.name, Vec::new())).collect();
+    if attempts.is_empty() {
+        return None;
     }
-    let never: Vec<String> = functions
-        .iter()
-        .filter(|function| function.counts.ok == 0 && !MAY_ALWAYS_FAIL.contains(&function.name))
-        .map(|Function { name, counts, .. }| format!("{name} (attempts: {})", counts.fail + counts.info))
-        .collect();
-    (!never.is_empty()).then(|| format!("never succeeded: {}", never.join(", ")))
+    for operation in operations {
+        if let Some(of_function) = attempts.get_mut(operation.f()) {
+            of_function.push(*operation);
+        }
+    }
+    let describe = |(name, attempts): (&str, Vec<Operation<'_>>)| {
+        format!("{name} (attempts: {}{})", attempts.len(), most_frequent_error(&attempts))
+    };
+    let list = attempts.into_iter().map(describe).collect::<Vec<_>>().join(", ");
+    let summary = if none_succeeded { "no operation succeeded" } else { "never succeeded" };
+    Some(format!("{summary}: {list}"))
 }
 
 /// Why a run without faults proves little although operations succeeded, if that is so.
@@ -127,8 +138,7 @@ impl Checker for Statistics {
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let operations = history.operations();
         let functions = functions(&operations, 0);
-        let vacuity = vacuity(&functions).map(|reason| reason + &most_frequent_error(&operations));
-        let vacuity = vacuity.or_else(|| hang(history));
+        let vacuity = vacuity(&functions, &operations).or_else(|| hang(history));
         let mut total = Counts::default();
         let mut statistics = BTreeMap::new();
         for Function { name, counts, .. } in functions {

@@ -3,7 +3,7 @@
 //! The modules form layers. Each one imports only those listed before it.
 //!
 //! - [`config`]: the options of a test. [`memory`]: the memory limit of this process. [`progress`]: progress reports.
-//! - [`run_directory`]: the files of a run.
+//! - [`run_directory`]: the files of a run. [`interrupt`]: signals that stop a run early.
 //! - [`interpreter`]: executes the operations that generators produce, and records them.
 //! - [`system`]: describes, starts, observes and stops the system under test.
 //! - [`faults`]: plans faults and drives the nemesis.
@@ -18,6 +18,7 @@ pub mod doctor;
 mod fail_fast;
 pub mod faults;
 pub mod interpreter;
+pub mod interrupt;
 mod liveness;
 pub mod memory;
 pub mod progress;

@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use labrys_checker::Budget;
 use labrys_checker::invariants::ENDED_BY_ENVIRONMENT;
+use labrys_checker::observer::{RUN_ENDED, RUN_STARTED, STOPPED_EARLY, finding};
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
-use labrys_history::{MonotonicClock, Process, ReadOptions, Recorder, Value, read_history};
+use labrys_history::{MonotonicClock, ReadOptions, Recorder, Value, read_history};
 use labrys_nemesis::{FailpointCommands, Request, Schedule, View};
 use labrys_testbed::FaultLink;
 use labrys_testbed::supervisor::TestNamespaces;
@@ -29,6 +30,7 @@ use crate::faults::{
 use crate::interpreter::{
     Counters, Equipment, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
 };
+use crate::interrupt;
 use crate::liveness::liveness;
 use crate::memory::half_of_the_memory_bytes;
 use crate::progress::{Phase, Progress};
@@ -37,7 +39,7 @@ use crate::run_directory::RunDirectory;
 use crate::system::{
     Cluster, Readiness, System, Unhealthy, observed, recovery, set_up_and_start, wait_until_recovered,
 };
-use crate::verdict::{check_run, with_finding};
+use crate::verdict::check_run;
 
 /// Whether the user asked for something that cannot be, rather than the machine failing.
 pub fn is_usage(error: &anyhow::Error) -> bool {
@@ -49,7 +51,7 @@ pub fn is_usage(error: &anyhow::Error) -> bool {
 pub struct RunOutcome {
     /// The verdict, which is in the run directory as well.
     pub verdict: Verdict,
-    /// Why the clients were stopped before their time, if the run itself stopped them.
+    /// Why the run was stopped before its time limit: a signal, or `--fail-fast`.
     pub stopped_early: Option<String>,
     /// What went wrong without costing the verdict: a teardown that failed, a trigger that did not occur.
     pub warnings: Vec<String>,
@@ -68,17 +70,16 @@ const CLIENTS_ARE_LATE: &str = "not all client programs answered within --recove
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 const OBSERVE_EVERY: Duration = Duration::from_millis(100);
 
-/// Runs one test. `stop` ends it early and in an orderly way: it is checked on what it saw. The testbed of network namespaces
-/// needs the isolation, others do not.
+/// Runs one test. An [interrupt] stops the clients early; the run is still checked, but cannot be valid. Only the testbed of network
+/// namespaces needs `namespaces`.
 pub async fn run(
     config: &TestConfig,
     system: &System,
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
     progress: watch::Sender<Progress>,
-    stop: &Stop,
 ) -> Result<RunOutcome> {
-    let ran = run_unmasked(config, system, namespaces, directory, progress, stop).await;
+    let ran = run_unmasked(config, system, namespaces, directory, progress).await;
     // Nodes and clients write their own logs, which can only be masked once they have stopped.
     match (ran, tokio::task::block_in_place(|| directory.mask_secrets(directory.path()))) {
         (ran, Ok(())) => ran,
@@ -96,12 +97,14 @@ async fn run_unmasked(
     namespaces: Option<&TestNamespaces>,
     directory: &RunDirectory,
     progress: watch::Sender<Progress>,
-    stop: &Stop,
 ) -> Result<RunOutcome> {
     tracing::info!("{}", Phase::SettingUp);
     progress.send_modify(|progress| progress.phase = Phase::SettingUp);
     let mut rig = tokio::task::block_in_place(|| Rig::build(config, system, namespaces, directory))?;
-    let ran = run_on(&mut rig, config, directory, progress, stop).await;
+    let stop = Stop::new();
+    let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
+    let ran = run_on(&mut rig, config, directory, progress, &stop).await;
+    watcher.abort();
     let was_valid = ran.as_ref().is_ok_and(|outcome| outcome.verdict.validity == Validity::Valid);
     let problems = tokio::task::block_in_place(|| rig.testbed.tear_down(&directory.nodes(), was_valid));
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
@@ -109,6 +112,12 @@ async fn run_unmasked(
         let warnings = outcome.warnings.into_iter().chain(problems).collect();
         RunOutcome { warnings, ..outcome }
     })
+}
+
+async fn stop_on_interrupt(stop: Stop) {
+    let interrupted = interrupt::wait().await;
+    tracing::info!("{interrupted}");
+    stop.give();
 }
 
 /// From the first start of the nodes to the verdict.
@@ -156,7 +165,9 @@ async fn run_on(
         Arc::clone(&rig.cluster),
         stage.faults.clone(),
     ));
+    let started = Instant::now();
     let ran = stage.perform(config, stop).await;
+    let ran_for = started.elapsed();
     reporter.abort();
     ran?;
     let stopped_early = stage.end_fail_fast(&mut warnings)?;
@@ -172,6 +183,11 @@ async fn run_on(
     enter(Phase::TearingDown);
     stage.observe_finally(&rig.cluster, &mut warnings).await?;
     warnings.extend(rig.tear_down().await);
+    let stopped_early = stopped_early.or(stage.record_interrupt(ran_for, time_limit)?);
+    if let Some(error) = &unhealed {
+        let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
+        stage.recorder.record(finding("faults-undone", Validity::Unknown, &reason))?;
+    }
     stage.close(&rig.cluster).await?;
 
     enter(Phase::Checking);
@@ -180,21 +196,7 @@ async fn run_on(
     let (checked_config, checked_directory) = (config.clone(), directory.clone());
     let checked =
         tokio::task::spawn_blocking(move || check_recorded_run(&checked_config, &checked_directory));
-    let mut verdict = checked.await??;
-    if let Some(error) = &unhealed {
-        // Whoever reads the verdict later must not find a valid one of a run that failed.
-        verdict = with_finding(
-            verdict,
-            "faults-undone",
-            Validity::Unknown,
-            labrys_sanitize::secrets::mask(&format!("{error:#}")),
-        );
-    }
-    if let Some(violation) = stopped_early.as_ref().filter(|_| verdict.validity == Validity::Valid) {
-        let reason =
-            format!("{violation}, but the check of the whole history found none: this is a bug in Labrys");
-        verdict = with_finding(verdict, "fail-fast", Validity::Unknown, reason);
-    }
+    let verdict = checked.await??;
     directory.write_verdict(&verdict)?;
     refuse_ends_by_environment(&verdict)?;
     match unhealed {
@@ -228,6 +230,7 @@ impl Stage {
         let schedule = planned(config)?;
         let clock = MonotonicClock::start();
         let recorder = Arc::new(Recorder::create(directory.history(), clock)?);
+        recorder.record(observed(RUN_STARTED, Value::Nil))?;
         let faults = start_nemesis(config, directory, rig, &schedule, clock)?;
         let driver: Arc<dyn NemesisDriver> = match &faults {
             Some(driver) => Arc::new(driver.clone()),
@@ -314,8 +317,17 @@ impl Stage {
         let key = violation.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
         let why = format!("stopped at the first violation: event {}{key}", violation.prefix_end);
         let event = Value::Int(violation.prefix_end as i64);
-        self.note("stopped-early", Value::fields([("what", Value::from(why.clone())), ("event", event)]))?;
+        self.note(STOPPED_EARLY, Value::fields([("what", Value::from(why.clone())), ("event", event)]))?;
         Ok(Some(why))
+    }
+
+    /// If the process was interrupted, records that and returns the message.
+    fn record_interrupt(&self, ran_for: Duration, time_limit: Duration) -> Result<Option<String>> {
+        let Some(interrupted) = interrupt::received() else { return Ok(None) };
+        let (seconds, limit) = (ran_for.as_secs_f64(), humantime::format_duration(time_limit));
+        let reason = format!("{interrupted} after {seconds:.1} s of {limit}");
+        self.note(STOPPED_EARLY, Value::fields([("what", Value::from(reason.as_str()))]))?;
+        Ok(Some(reason))
     }
 
     /// Undoes whatever is applied. What failed in its time, and now succeeds, is a warning. What cannot be undone shows in the recovery as well.
@@ -404,6 +416,7 @@ impl Stage {
         for observation in cluster.closing_observations().await? {
             self.recorder.record(observation.draft())?;
         }
+        self.note(RUN_ENDED, Value::Nil)?;
         self.recorder.finish()?;
         Ok(())
     }
@@ -525,13 +538,7 @@ pub fn check_recorded_run(config: &TestConfig, directory: &RunDirectory) -> Resu
     let budget = Budget::unlimited()
         .with_time_limit(&clock, config.check_time_limit)
         .with_memory_limit_bytes(half_of_the_memory_bytes());
-    let verdict = check_run(config, &history, budget)?;
-    let has_ended = history.named(Process::OBSERVER).any(|event| &*event.f == "recovery");
-    if has_ended {
-        return Ok(verdict);
-    }
-    let reason = "the run was interrupted before its recovery and its final reads";
-    Ok(with_finding(verdict, "run-completed", Validity::Unknown, reason.to_owned()))
+    check_run(config, &history, budget)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use labrys_checker::models::ModelChoiceError;
 use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::sessions::{Guarantee, Sessions};
-use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
+use labrys_checker::verdict::Verdict;
 use labrys_checker::{Budget, CheckConfig, Isolation, check};
 use labrys_history::{History, Value};
 
@@ -19,7 +19,7 @@ pub fn check_run(config: &TestConfig, history: &History, budget: Budget<'_>) -> 
     let model = labrys_workloads::entry(&config.workload)?.model;
     let has_faults = config.has_faults()?;
     let mut checkers = checkers_of(model, &config.consistency)?
-        .with_run_checkers(has_faults)
+        .with_run_checkers(history, has_faults)
         .that_can_tell(history)
         .with_availability(config.availability())
         .within(budget);
@@ -48,24 +48,11 @@ pub fn checkers_of<'a>(model: &str, consistency: &str) -> Result<CheckConfig<'a>
     CheckConfig::linearizable(model, None)
 }
 
-/// The same verdict with the finding of something that is not a checker of histories.
-pub fn with_finding(verdict: Verdict, name: &str, validity: Validity, reason: String) -> Verdict {
-    let mut checks = verdict.checks;
-    checks.push(CheckVerdict {
-        checker: name.to_owned(),
-        validity,
-        reason,
-        partitions: Vec::new(),
-        evidence: Vec::new(),
-        statistics: Default::default(),
-    });
-    Verdict::of(checks)
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
+    use labrys_checker::verdict::Validity;
     use labrys_history::{Event, EventKind, Process, read_value};
     use labrys_seed::Seed;
     use labrys_workloads::clients::in_memory::{Breakage, InMemory};

@@ -54,7 +54,7 @@ impl Failure {
     /// the checkers that apply to every run.
     pub fn names() -> Vec<String> {
         let of_every_run = CheckConfig::default()
-            .with_run_checkers(true)
+            .with_run_checkers(&labrys_history::History::default(), true)
             .with(Available::default())
             .with(FaultCoverage::default());
         let of_workloads =

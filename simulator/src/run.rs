@@ -18,11 +18,13 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use clap::Parser as _;
 use labrys_checker::Budget;
+use labrys_checker::observer::{RUN_ENDED, STOPPED_EARLY, finding};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{Checks, ConfigError, InboundCut, TestConfig, invalid};
 use labrys_harness::faults::{PlannedFaults, Unmet, planned};
+use labrys_harness::interrupt::{self, Interrupted};
 use labrys_harness::system::{Observation, Protocol as _, observed, recovery};
-use labrys_harness::verdict::{check_run, with_finding};
+use labrys_harness::verdict::check_run;
 use labrys_history::{History, Value};
 use labrys_nemesis::InjectedFault;
 use labrys_store::options::{Arguments, resolve};
@@ -49,6 +51,8 @@ pub enum Ended {
     Violated,
     /// The store failed to make progress.
     Unavailable { what: String },
+    /// The process received a signal.
+    Interrupted(Interrupted),
 }
 
 /// The result of a simulated run.
@@ -203,6 +207,9 @@ fn perform(world: &mut World, generator: &mut dyn Generator) -> Result<(), Stopp
         if world.is_violated() {
             return Err(Ended::Violated.into());
         }
+        if let Some(interrupted) = interrupt::received() {
+            return Err(Ended::Interrupted(interrupted).into());
+        }
         if !world.advance() {
             return Err(Stopped::Stuck);
         }
@@ -295,7 +302,8 @@ impl World {
 }
 
 /// Checks a finished run and returns its result.
-pub(crate) fn check_world(world: World, ended: Ended, budget: Budget<'_>) -> Result<Simulated> {
+pub(crate) fn check_world(mut world: World, ended: Ended, budget: Budget<'_>) -> Result<Simulated> {
+    record_end(&mut world, &ended);
     let World {
         config,
         history,
@@ -314,11 +322,6 @@ pub(crate) fn check_world(world: World, ended: Ended, budget: Budget<'_>) -> Res
         anyhow!("event {index} of the simulated history: {problem}; this is a bug of Labrys")
     })?;
     let verdict = check_run(&config, &history, budget)?;
-    let verdict = match config.checks {
-        Checks::All => with_oracles(verdict, &oracles.violations),
-        Checks::BlackBox => verdict,
-    };
-    let verdict = with_progress(verdict, &ended);
     Ok(Simulated {
         history,
         schedule: nemesis.into_injected(),
@@ -332,28 +335,26 @@ pub(crate) fn check_world(world: World, ended: Ended, budget: Budget<'_>) -> Res
     })
 }
 
-/// Adds each violated oracle property to `verdict`.
-fn with_oracles(mut verdict: Verdict, violations: &[Violation]) -> Verdict {
+/// Records the findings of the oracles and of the liveness checks, and closes the history.
+fn record_end(world: &mut World, ended: &Ended) {
     let mut seen = BTreeSet::new();
-    for violation in violations.iter().filter(|violation| seen.insert(violation.property)) {
-        let name = violation.property.name();
-        verdict = with_finding(verdict, name, Validity::Invalid, violation.to_string());
+    let violations = world.oracles.violations.iter().filter(|violation| seen.insert(violation.property));
+    let mut events: Vec<_> = violations
+        .map(|violation| finding(violation.property.name(), Validity::Invalid, &violation.to_string()))
+        .collect();
+    if events.is_empty() && world.config.checks == Checks::All {
+        events.push(finding("oracles", Validity::Valid, "no oracle saw a violation"));
     }
-    if violations.is_empty() {
-        let reason = "no oracle saw a violation".to_owned();
-        verdict = with_finding(verdict, "oracles", Validity::Valid, reason);
-    }
-    verdict
-}
-
-/// Adds the result of the liveness checks to `verdict`.
-fn with_progress(verdict: Verdict, ended: &Ended) -> Verdict {
-    let (validity, reason) = match ended {
-        Ended::Unavailable { what } => (Validity::Invalid, what.clone()),
-        Ended::Whole => {
-            (Validity::Valid, "the cluster makes progress after all faults are healed".to_owned())
+    events.extend(match ended {
+        Ended::Whole => Some(finding("available", Validity::Valid, "the cluster makes progress after all faults are healed")),
+        Ended::Unavailable { what } => Some(finding("available", Validity::Invalid, what)),
+        Ended::Interrupted(interrupted) => {
+            let reason = format!("{interrupted} after {:.1} simulated s", world.time_ns() as f64 / 1e9);
+            Some(observed(STOPPED_EARLY, Value::fields([("what", Value::from(reason))])))
         }
-        Ended::Violated => return verdict,
-    };
-    with_finding(verdict, "available", validity, reason)
+        Ended::Violated => None,
+    });
+    for event in events.into_iter().chain([observed(RUN_ENDED, Value::Nil)]) {
+        world.record(event);
+    }
 }

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
+use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::ci::{Case, Suite};
@@ -42,9 +43,17 @@ pub struct RunResult {
 }
 
 impl RunResult {
-    /// Runs `labrys test` with these arguments.
+    /// Runs `labrys test` with these arguments. A signal to this process is forwarded to it.
     pub fn of(arguments: &[String], seed: u64, out: &Path) -> RunResult {
-        result_of(arguments, seed, out).unwrap_or_else(|error| RunResult::failed(seed, &error))
+        let interrupted = || {
+            let reason = interrupt::received()?.to_string();
+            Some(RunResult { seed, validity: Some(Validity::Unknown), reason, ..RunResult::default() })
+        };
+        interrupted().unwrap_or_else(|| {
+            // A child that is interrupted before its run begins prints no result.
+            let failed = |error| interrupted().unwrap_or_else(|| RunResult::failed(seed, &error));
+            result_of(arguments, seed, out).unwrap_or_else(failed)
+        })
     }
 
     pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
@@ -142,7 +151,7 @@ fn result_of(arguments: &[String], seed: u64, out: &Path) -> anyhow::Result<RunR
     command.args(["--seed", &seed.to_string(), "--json", "--out"]).arg(out).stdin(Stdio::null());
     // Its verdict is for this command, not for the pipeline.
     command.env_remove(GITHUB).envs(labrys_sanitize::secrets::environment());
-    let output = command.output().context("starting labrys test")?;
+    let output = interrupt::child_output(&mut command).context("starting labrys test")?;
     if !matches!(output.status.code(), Some(0..=2)) {
         let stderr = String::from_utf8_lossy(&output.stderr);
         let last =

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use labrys_checker::Budget;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_harness::config::{TestConfig, TestOptions};
+use labrys_harness::interrupt;
 use labrys_harness::memory::half_of_the_memory_bytes;
 use labrys_harness::runner::is_usage;
 use labrys_history::write_json_lines;
@@ -64,7 +65,9 @@ fn results_of(
     let is_over = AtomicBool::new(false);
     let perform = |seed: u64| {
         let result = simulate(seed);
-        if is_last(&result) {
+        // After a signal, continue until a run has recorded it, so that the results are not all valid.
+        let is_valid = result.as_ref().is_ok_and(|brief| brief.run.is(Validity::Valid));
+        if is_last(&result) || (interrupt::received().is_some() && !is_valid) {
             is_over.store(true, Ordering::Relaxed);
         }
         (seed, result)

@@ -8,6 +8,7 @@ use anyhow::Context;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{ConfigError, SIMULATOR, TestConfig, TestOptions};
+use labrys_harness::interrupt;
 use labrys_harness::memory::half_of_the_memory_bytes;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::is_usage;
@@ -69,6 +70,7 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: Arguments) -> Outcome {
+    interrupt::install()?;
     let mut pipeline = Pipeline::new(&arguments.outputs);
     let outcome = run_all(&arguments, &mut pipeline);
     pipeline.finish(outcome)
@@ -130,7 +132,11 @@ fn run_with_report(
         simulated.simulated.as_secs_f64(),
         started.elapsed().as_secs_f64(),
         simulated.events,
-        if simulated.ended == Ended::Whole { "" } else { "; ended early" },
+        match simulated.ended {
+            Ended::Whole => String::new(),
+            Ended::Interrupted(interrupted) => format!("; {interrupted}"),
+            _ => "; ended early".to_owned(),
+        },
     );
     let exit_code = print_result(config, &directory, &simulated.verdict, json, pipeline)?;
     print_next_step(config, &directory, &simulated.verdict);
@@ -148,7 +154,8 @@ fn write_run(directory: &RunDirectory, config: &TestConfig, simulated: &Simulate
         schedule.append(fault)?;
     }
     directory.write_verdict(&simulated.verdict)?;
-    if simulated.verdict.validity == Validity::Invalid {
+    // The diagram needs the run to be simulated again.
+    if simulated.verdict.validity == Validity::Invalid && interrupt::received().is_none() {
         diagram::draw_failure(config, &directory.messages())?;
     }
     Ok(())
@@ -176,6 +183,9 @@ fn run_many(
     if briefs.is_empty() && !errors.is_empty() {
         return Err(errors.swap_remove(0));
     }
+    if let Some(interrupted) = interrupt::received() {
+        eprintln!("labrys: {interrupted} after {} of {count} runs", briefs.len());
+    }
     let simulated_s: f64 = briefs.iter().map(|brief| brief.simulated.as_secs_f64()).sum();
     let wall_s = started.elapsed().as_secs_f64();
     let failed: Vec<&RunResult> =
@@ -188,13 +198,14 @@ fn run_many(
         simulated_s / wall_s.max(1e-9),
         failed.len(),
     );
+    let reported = failed.first().filter(|_| interrupt::received().is_none());
     let (directory, written) =
-        match failed.first().map(|run| report_on(run.seed, options, pipeline)).transpose() {
+        match reported.map(|run| report_on(run.seed, options, pipeline)).transpose() {
             Ok(directory) => (directory, Ok(())),
             Err(failure) => (None, Err(failure.error)),
         };
     // The first that failed has results of its own, with its report.
-    let others = failed.iter().skip(1).filter_map(|run| Some((run.seed, run.validity?, run.reason.as_str())));
+    let others = failed.iter().skip(reported.iter().len()).filter_map(|run| Some((run.seed, run.validity?, run.reason.as_str())));
     let others: Vec<_> = others.collect();
     let file = directory.as_ref().map(RunDirectory::campaign);
     pipeline.add(Suite::of_seeds(&first.name, file.as_deref(), briefs.len() - failed.len(), &others));

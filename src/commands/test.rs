@@ -10,7 +10,7 @@ use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{ATTACHED, ConfigError, NETNS, TestConfig, TestOptions, WORKLOADS};
 use labrys_harness::doctor::missing_families;
 use labrys_harness::faults::planned;
-use labrys_harness::interpreter::Stop;
+use labrys_harness::interrupt;
 use labrys_harness::progress::Progress;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::{RunOutcome, run as run_test};
@@ -26,7 +26,6 @@ use labrys_systems::reference_store;
 use labrys_testbed::Inventory;
 use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
@@ -114,6 +113,7 @@ pub fn after_help() -> String {
 }
 
 pub fn run(arguments: Arguments) -> Outcome {
+    interrupt::install()?;
     let mut pipeline = Pipeline::new(&arguments.outputs);
     let outcome = run_all(&arguments, &mut pipeline);
     pipeline.finish(outcome)
@@ -146,6 +146,7 @@ fn run_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
         print_drawn(&options, &config, &system);
         match one_run(&config, &system, arguments, pipeline)? {
             Ran { exit_code: 0, was_asked_to_end: false } => valid.push(config),
+            Ran { exit_code: 0, was_asked_to_end: true } => return Err(Failure::interrupted()),
             Ran { exit_code, .. } => return Ok(exit_code),
         }
     }
@@ -201,19 +202,24 @@ fn repeated(
     arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
 ) -> Outcome {
-    let mut codes = Vec::new();
+    let (mut codes, mut is_interrupted) = (Vec::new(), false);
     for number in 1..=count {
         eprintln!("run {number} of {count}");
         let ran = one_run(config, system, arguments, pipeline)?;
         codes.push(ran.exit_code);
-        if ran.was_asked_to_end {
+        is_interrupted = ran.was_asked_to_end;
+        if is_interrupted {
             break;
         }
     }
     let invalid = exit::of(Validity::Invalid);
     let failed = codes.iter().filter(|code| **code == invalid).count();
     println!("{failed} of {} runs with seed {} were invalid", codes.len(), config.seed);
-    Ok(if failed > 0 { invalid } else { codes.into_iter().max().unwrap_or(0) })
+    match codes.into_iter().max().unwrap_or(0) {
+        _ if failed > 0 => Ok(invalid),
+        0 if is_interrupted => Err(Failure::interrupted()),
+        code => Ok(code),
+    }
 }
 
 /// The run with this seed. If the options leave anything to the seed, each one has another configuration.
@@ -248,6 +254,10 @@ fn one_run(
     arguments: &Arguments,
     pipeline: &mut Pipeline<'_>,
 ) -> Result<Ran, Failure> {
+    // A signal between two runs of a series. Inside the namespaces, the run itself records it.
+    if interrupt::received().is_some() && arguments.resolved.is_none() {
+        return Ok(Ran { exit_code: 0, was_asked_to_end: true });
+    }
     // Not the same arguments again: what they name may be readable but once (a pipe), and no seed would be the same.
     let mut inside: Vec<OsString> = vec!["test".into(), "--resolved".into(), config.to_toml().into()];
     inside.extend(arguments.json.then(|| "--json".into()));
@@ -367,7 +377,7 @@ fn start_log(directory: &RunDirectory) -> Result<(), Failure> {
     subscriber.try_init().map_err(|error| Failure::environment(anyhow::anyhow!("{error}")))
 }
 
-/// The run, with progress shown, and ended early by a signal.
+/// Runs the test and shows its progress.
 async fn watched(
     config: &TestConfig,
     system: &System,
@@ -376,32 +386,10 @@ async fn watched(
 ) -> anyhow::Result<RunOutcome> {
     let (sender, receiver) = watch::channel(Progress::default());
     let shown = tokio::spawn(progress::show(receiver));
-    let stop = Stop::new();
-    let signals = tokio::spawn(stop_at_a_signal(stop.clone()));
-    let outcome = run_test(config, system, namespaces, directory, sender, &stop).await;
-    signals.abort();
+    let outcome = run_test(config, system, namespaces, directory, sender).await;
     // The sender is gone: the display ends by itself, and leaves the line clean.
     let _ = shown.await;
     outcome
-}
-
-/// The first signal ends the run in an orderly way; the second ends everything, and the kernel clears up.
-async fn stop_at_a_signal(stop: Stop) {
-    let (Ok(mut interrupt), Ok(mut terminate)) =
-        (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
-    else {
-        return;
-    };
-    for number in 0.. {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-        if number > 0 {
-            std::process::exit(i32::from(exit::ENVIRONMENT));
-        }
-        stop.give();
-    }
 }
 
 pub fn print_result(

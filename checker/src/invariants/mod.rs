@@ -12,6 +12,7 @@ mod faults_overlapped;
 mod leases_last;
 mod locks_exclude;
 mod nodes;
+mod run;
 
 pub(crate) use available::attempts;
 pub use available::{Available, COUNTED_OUTAGE, seconds_with_success};
@@ -23,6 +24,7 @@ pub use nodes::{
     ENDED_BY_ENVIRONMENT, FINAL_READS, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, Observed, RECOVERY,
     REPLICAS_AGREE,
 };
+pub use run::{RUN_COMPLETED, RecordedFinding};
 
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 

@@ -10,8 +10,8 @@ use crate::verdict::{CheckVerdict, Evidence, Validity};
 /// A checker of events of the observer.
 #[derive(Clone, Copy, Debug)]
 pub struct Observed {
-    name: &'static str,
-    check: fn(&History, &str) -> Result<CheckVerdict, CheckError>,
+    pub(super) name: &'static str,
+    pub(super) check: fn(&History, &str) -> Result<CheckVerdict, CheckError>,
 }
 
 impl Checker for Observed {

@@ -297,12 +297,13 @@ fn a_key_without_a_final_read_makes_a_run_unknown_if_the_system_had_recovered() 
 
 #[test]
 fn a_run_is_checked_by_all_invariants() {
-    let config = CheckConfig::default().with_run_checkers(true);
+    let config = CheckConfig::default().with_run_checkers(&History::default(), true);
     let names: Vec<&str> = config.checkers.iter().map(|checker| checker.name()).collect();
     assert_eq!(
         names,
         [
             "statistics",
+            "run-completed",
             "one-leader-per-term",
             "replicas-agree",
             "no-crashes",
@@ -312,4 +313,12 @@ fn a_run_is_checked_by_all_invariants() {
             "final-reads"
         ]
     );
+}
+
+#[test]
+fn a_malformed_finding_is_an_error() {
+    let value = map([("check", "oracles".into()), ("validity", "fine".into()), ("reason", "".into())]);
+    let history = observed([("finding", value)]);
+    let error = check(&history, &CheckConfig::default().with_run_checkers(&history, false)).unwrap_err();
+    assert!(matches!(error, labrys_checker::CheckError::Convention { event: 0, .. }), "{error}");
 }

@@ -134,7 +134,7 @@ mod tests {
             |(index, observation): (usize, &Observation)| observation.draft().at(index as u64, index as u64);
         let events: Vec<Event> = observations.iter().enumerate().map(event).collect();
         let history = History::new(events).expect("a history");
-        let config = CheckConfig::default().with_run_checkers(false);
+        let config = CheckConfig::default().with_run_checkers(&history, false);
         let verdict = check(&history, &config).expect("the conventions");
         let said = |checker: &str| {
             let check = verdict.checks.iter().find(|check| check.checker == checker).expect("a checker");

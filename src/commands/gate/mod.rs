@@ -17,6 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, anyhow};
 use labrys_checker::verdict::Validity;
+use labrys_harness::interrupt;
 use labrys_simulator::failure::Failure as Violation;
 use serde::Serialize;
 
@@ -81,6 +82,7 @@ pub struct GateOptions {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
+    interrupt::install()?;
     let options = &arguments.gate;
     let mut pipeline = Pipeline::new(&options.outputs);
     let outcome = GateFile::read(&options.file).map_err(Failure::usage).and_then(|file| {
@@ -162,7 +164,10 @@ fn run_all(mut campaigns: Vec<Campaign<'_>>, budget: Duration, results: &mut Res
         campaign.spent += turn.elapsed();
     }
     let mut printed = started;
-    while started.elapsed() < budget {
+    // After a signal, runs are unknown at once. One of them is recorded, so that gate.json cannot pass in `labrys merge`.
+    let mut is_interrupted = false;
+    while started.elapsed() < budget && !is_interrupted {
+        is_interrupted = interrupt::received().is_some();
         let open = campaigns.iter_mut().filter(|campaign| campaign.goes_on());
         let Some(campaign) = open.min_by_key(|campaign| campaign.spent) else { break };
         let turn = Instant::now();
@@ -206,6 +211,8 @@ fn add(mut run: RunResult, campaign: &Campaign<'_>, results: &mut Results) {
     let new = new_violations(&run, campaign, results);
     if !new.is_empty() {
         match campaign.reproduce(&mut run, &new) {
+            // Interrupted repetitions say nothing about the failure.
+            _ if interrupt::received().is_some() => {}
             Ok(reproductions) => results.reproductions.extend(reproductions),
             // The failure counts all the same.
             Err(failure) => eprintln!("labrys: warning: {}", exit::in_words(&failure.error)),
