@@ -8,10 +8,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use common::{
-    Finished, INVALID, binary, finish, labrys, left_since, run, traces, verdict,
-    whole_machine,
-};
+use common::{Finished, INVALID, binary, finish, labrys, left_since, run, traces, verdict, whole_machine};
 use serde_json::Value;
 
 /// A test whose options are not drawn: partitions, pauses and kills of five nodes.

@@ -56,6 +56,22 @@ fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_n
     assert_eq!(history.matches(r#""f":"primary","value":{"node":"n1"}"#).count(), 1, "{history}");
 }
 
+#[test]
+fn a_kill_reaches_a_server_that_has_detached_from_the_start_command() {
+    let Some(directory) = example() else { return };
+    let file = directory.path().join("my-db/system.toml");
+    // Each start has a new file of values, so a kill that reaches the server loses acknowledged writes.
+    let start = "start = ['sh', '-c', '(setsid python3 {system}/server.py {address} {port} {data}/$$ &); exec sleep 1000']";
+    let text = fs::read_to_string(&file).unwrap();
+    let lines: Vec<&str> =
+        text.lines().map(|line| if line.starts_with("start") { start } else { line }).collect();
+    fs::write(&file, lines.join("\n")).unwrap();
+    let test = "test --system ./my-db --swarm false --nemesis pause,kill --nemesis-interval 1s --time-limit 60s --fail-fast \
+                --concurrency 2 --rate 50 --key-count 1 --seed 1";
+    let printed = run(directory.path(), test).expect_code(common::INVALID).printed();
+    assert!(!printed.contains("could not apply"), "{printed}");
+}
+
 /// A short run of the example whose client is `script`, which lets no operation succeed. It must say these words.
 fn run_with_client(directory: &Path, script: &str, options: &str, words: &[&str]) {
     fs::write(directory.join("my-db/script.sh"), script).unwrap();

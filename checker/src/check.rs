@@ -122,7 +122,9 @@ impl<'a> CheckConfig<'a> {
     }
 
     fn with_harness_checkers(self, history: &History, faults_requested: bool) -> CheckConfig<'a> {
-        let config = self.with(RUN_COMPLETED).with(ONE_LEADER_PER_TERM)
+        let config = self
+            .with(RUN_COMPLETED)
+            .with(ONE_LEADER_PER_TERM)
             .with(REPLICAS_AGREE)
             .with(NO_CRASHES)
             .with(NODE_INVARIANTS)

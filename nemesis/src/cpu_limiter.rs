@@ -26,12 +26,13 @@ use crate::host::ProcessIdentity;
 use crate::lines::FileError;
 use crate::poll::machine_us;
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CpuLimitCommand {
     /// Higher than that of the command before.
     pub serial: u64,
-    pub process: ProcessIdentity,
-    /// Its share of a CPU, in percent.
+    /// The processes of the node.
+    pub processes: Vec<ProcessIdentity>,
+    /// The share of a CPU for each of them, in percent.
     pub percent: u32,
     /// Another fault has stopped it: the limiter must not continue it.
     pub is_held: bool,
@@ -51,9 +52,10 @@ pub(crate) struct CpuLimitAnswer {
 }
 
 impl CpuLimitAnswer {
-    fn measure(&mut self, limited: Option<&LimitedProcess>) {
-        if let Some(limited) = limited {
-            self.used_ms = u64::try_from(limited.used_ns / 1_000_000).unwrap_or(0);
+    fn measure(&mut self, limited: &[LimitedProcess]) {
+        if !limited.is_empty() {
+            let used_ns: i128 = limited.iter().map(|limited| limited.used_ns).sum();
+            self.used_ms = u64::try_from(used_ns / 1_000_000).unwrap_or(0);
             self.at_ms = machine_us() / 1_000;
         }
     }
@@ -112,15 +114,15 @@ pub fn limit_cpu(command_file: &Path) -> Result<(), FileError> {
         let registered = signal_hook::flag::register(signal, Arc::clone(&is_asked_to_end));
         registered.map_err(|error| FileError::new(command_file, error))?;
     }
-    let mut limited = None;
+    let mut limited = Vec::new();
     let done = limit_until_the_end(command_file, &mut limited, &is_asked_to_end);
-    let released = limited.map_or(Ok(()), |mut limited| limited.go_on());
+    let released = limited.iter_mut().map(LimitedProcess::go_on).fold(Ok(()), Result::and);
     done.and(released.map_err(|errno| FileError::new(command_file, errno)))
 }
 
 fn limit_until_the_end(
     command_file: &Path,
-    limited: &mut Option<LimitedProcess>,
+    limited: &mut Vec<LimitedProcess>,
     is_asked_to_end: &AtomicBool,
 ) -> Result<(), FileError> {
     let cpu_limiter = this_process();
@@ -133,33 +135,32 @@ fn limit_until_the_end(
         }
         if naps.is_multiple_of(NAPS_BETWEEN_READS) {
             let Some(command) = take_command::<CpuLimitCommand>(command_file)? else { return Ok(()) };
-            if last.is_none_or(|last| last.serial != command.serial) {
+            if last.as_ref().is_none_or(|last| last.serial != command.serial) {
                 // Whoever holds it has stopped it, and continues it. What it used meanwhile was nobody's business.
-                let is_stopped = !command.is_held && limited.take().is_some_and(|limited| limited.is_stopped);
-                *limited = LimitedProcess::new(&command, is_stopped);
+                let is_stopped = |process| {
+                    !command.is_held && limited.iter().any(|old| old.process == process && old.is_stopped)
+                };
+                let limit = |&process| LimitedProcess::new(process, command.percent, is_stopped(process));
+                *limited = command.processes.iter().filter_map(limit).collect();
                 taken = CpuLimitAnswer { serial: command.serial, percent: command.percent, ..taken };
-                taken.measure(limited.as_ref());
+                taken.measure(limited);
                 last = Some(command);
                 answer(command_file, &taken)?;
             }
         }
-        let Some(command) = last else { continue };
+        let Some(command) = &last else { continue };
         if now() >= period_ends {
             period_ends += PERIOD;
-            if let Some(limited) = limited {
+            for limited in limited.iter_mut() {
                 limited.allowance.renew(command.percent);
             }
         }
-        if let Some(own) = limited.as_mut().filter(|_| !command.is_held) {
-            match own.update() {
-                Ok(true) => {
-                    taken.stops += 1;
-                    taken.measure(Some(&*own));
-                    answer(command_file, &taken)?;
-                }
-                Ok(false) => {}
-                Err(Errno::ESRCH | Errno::EINVAL) => *limited = None,
-                Err(errno) => return Err(FileError::new(command_file, errno)),
+        if !command.is_held {
+            let stops = update_all(limited).map_err(|errno| FileError::new(command_file, errno))?;
+            if stops > 0 {
+                taken.stops += stops;
+                taken.measure(limited);
+                answer(command_file, &taken)?;
             }
         }
         nap();
@@ -167,15 +168,27 @@ fn limit_until_the_end(
     Ok(())
 }
 
+/// Stops or continues each process as its allowance requires, and returns how many were stopped. Skips processes that have exited.
+fn update_all(limited: &mut [LimitedProcess]) -> nix::Result<u64> {
+    let mut stops = 0;
+    for process in limited {
+        match process.update() {
+            Ok(was_stopped) => stops += u64::from(was_stopped),
+            Err(Errno::ESRCH | Errno::EINVAL) => {}
+            Err(errno) => return Err(errno),
+        }
+    }
+    Ok(stops)
+}
+
 impl LimitedProcess {
     /// `None` if it is gone.
-    fn new(command: &CpuLimitCommand, is_stopped: bool) -> Option<LimitedProcess> {
-        let process = command.process;
+    fn new(process: ProcessIdentity, percent: u32, is_stopped: bool) -> Option<LimitedProcess> {
         if start_ticks(process.pid)? != process.start_ticks {
             return None;
         }
         let clock = clock_getcpuclockid(Pid::from_raw(process.pid)).ok()?;
-        let allowance = Allowance { left_ns: Allowance::share_ns(command.percent) };
+        let allowance = Allowance { left_ns: Allowance::share_ns(percent) };
         let mut limited = LimitedProcess { process, clock, used_ns: 0, allowance, is_stopped };
         limited.used_ns = limited.now_used_ns().ok()?;
         Some(limited)

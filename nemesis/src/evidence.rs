@@ -270,7 +270,8 @@ impl fmt::Display for Evidence {
         parts.extend(self.details.iter().filter_map(Observation::words));
         for (verb, is_it) in VERBS {
             let nodes = self.details.iter().filter(|seen| is_it(&seen.effect)).map(|seen| seen.node.as_str());
-            let nodes: Vec<&str> = nodes.collect();
+            let mut nodes: Vec<&str> = nodes.collect();
+            nodes.dedup();
             parts.extend((!nodes.is_empty()).then(|| format!("{verb} {}", nodes.join(" "))));
         }
         let offsets = self.clock_offsets_us();

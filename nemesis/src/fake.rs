@@ -50,6 +50,7 @@ pub(crate) struct FakeState {
     failures: Vec<(String, u32, u32)>,
     pub ignored_signals: Vec<Signal>,
     pub exits_at_start: bool,
+    pub has_unknown_listener: bool,
     files: BTreeMap<PathBuf, Vec<u8>>,
     pub clock: FakeClock,
     /// What `count up` and `count down` have come to.
@@ -110,6 +111,7 @@ pub(crate) fn daemon_spec() -> DaemonSpec {
         program: PathBuf::from("/bin/store"),
         directory: PathBuf::from("/var/store"),
         log_file: PathBuf::from("/var/store/log"),
+        port: Some(7000),
         clock: Some(ClockMeans::File(PathBuf::from(CLOCK_FILE))),
         ..DaemonSpec::default()
     }
@@ -321,6 +323,10 @@ impl Host for FakeHost {
         state.processes.insert(pid, if exits_at_start { ProcessState::Gone } else { ProcessState::Running });
         state.daemon = Some(process);
         Ok(process)
+    }
+
+    fn has_unknown_listener(&self, _: u16) -> Result<bool, HostError> {
+        Ok(self.state().has_unknown_listener)
     }
 
     fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {

@@ -73,6 +73,8 @@ pub struct DaemonSpec {
     pub directory: PathBuf,
     /// Where its standard output and error are appended.
     pub log_file: PathBuf,
+    /// The TCP port on which it serves clients, if known. Kills and pauses are verified against it.
+    pub port: Option<u16>,
     /// By what its clock can be made to run wrong, if by anything: what clock faults need.
     pub clock: Option<ClockMeans>,
     /// Where it keeps what it must not lose, if that is known: what restarts on other data need.
@@ -128,7 +130,18 @@ pub trait Host: Send + Sync {
     /// What a process is doing now.
     fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError>;
 
-    /// Sends a signal. An error if the process is gone, never a signal to another one that has its number.
+    /// Returns the live processes of the node besides `daemon`, whatever their parent. Labrys's own helpers are not included.
+    fn other_processes(&self, _daemon: ProcessIdentity) -> Vec<ProcessIdentity> {
+        Vec::new()
+    }
+
+    /// Returns whether the node accepts connections on `port` although none of its processes listens there. Signals cannot reach such a server.
+    fn has_unknown_listener(&self, _port: u16) -> Result<bool, HostError> {
+        Ok(false)
+    }
+
+    /// Sends a signal to the daemon `process` and to the [other processes](Host::other_processes) of the node. Fails if the daemon is gone; never
+    /// signals a process that has reused its pid.
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError>;
 
     /// Notes, on a host that keeps notes of what its daemon may end of, that somebody else on it is about to send a signal.

@@ -199,13 +199,15 @@ fn run_many(
         failed.len(),
     );
     let reported = failed.first().filter(|_| interrupt::received().is_none());
-    let (directory, written) =
-        match reported.map(|run| report_on(run.seed, options, pipeline)).transpose() {
-            Ok(directory) => (directory, Ok(())),
-            Err(failure) => (None, Err(failure.error)),
-        };
+    let (directory, written) = match reported.map(|run| report_on(run.seed, options, pipeline)).transpose() {
+        Ok(directory) => (directory, Ok(())),
+        Err(failure) => (None, Err(failure.error)),
+    };
     // The first that failed has results of its own, with its report.
-    let others = failed.iter().skip(reported.iter().len()).filter_map(|run| Some((run.seed, run.validity?, run.reason.as_str())));
+    let others = failed
+        .iter()
+        .skip(reported.iter().len())
+        .filter_map(|run| Some((run.seed, run.validity?, run.reason.as_str())));
     let others: Vec<_> = others.collect();
     let file = directory.as_ref().map(RunDirectory::campaign);
     pipeline.add(Suite::of_seeds(&first.name, file.as_deref(), briefs.len() - failed.len(), &others));

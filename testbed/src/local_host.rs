@@ -3,10 +3,14 @@
 //! Commands and daemons enter the namespace between fork and exec (`setns`), which costs one system call, where
 //! `ip netns exec` costs a second program and a mount namespace. What the host knows of its daemon is in files, because
 //! the harness and the nemesis, two processes, use the same host.
+//!
+//! The processes of a node are its daemon, the daemon's descendants, and whatever else runs in the node's network namespace, apart from Labrys's
+//! own commands and helpers. The daemon is a child subreaper (prctl(2)), so a server that detaches by `setsid` or a double fork remains its
+//! descendant. Neither needs privileges.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::ErrorKind;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::fd::AsFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
@@ -36,6 +40,9 @@ const KILLED_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long another process may hold the lock under which a daemon is started.
 const LOCKED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Timeout of a connection from the node to its own port.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Their parent, who would be told, is dead.
 const BETWEEN_ORPHAN_CHECKS: Duration = Duration::from_millis(20);
@@ -203,6 +210,7 @@ impl LocalHost {
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());
         command.current_dir(&spec.directory).stdin(Stdio::null()).stdout(out).stderr(err);
         self.enter_before_exec(&mut command, false);
+        make_subreaper(&mut command);
         command.spawn().map_err(|error| failed(error.to_string()))
     }
 
@@ -242,17 +250,59 @@ impl LocalHost {
     }
 
     fn note_end_of(&self, mut child: Child, process: ProcessIdentity) {
-        self.note_end(process, move |_| {
+        self.note_end(process, move |host| {
             // What the daemon has started must not outlive it: it has the ports that the next daemon needs. Until the daemon is reaped, the
             // number is that of its group.
             let pid = Pid::from_child(&child);
             let ended = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
             if ended.is_ok() {
                 let _ = kill_process_group(pid, rustix::process::Signal::KILL);
+                send_to_all(&host.detached_processes(), Signal::Kill);
             }
             let status = child.wait().ok()?;
             Some((status.code(), status.signal()))
         });
+    }
+
+    fn detached_processes(&self) -> Vec<ProcessIdentity> {
+        self.namespace.as_deref().map(process::detached_in_network).unwrap_or_default()
+    }
+
+    /// Signals the other processes of the node, before the daemon itself is signalled.
+    fn signal_other_processes(&self, daemon: ProcessIdentity, signal: Signal) {
+        let mut others = self.other_processes(daemon);
+        if others.is_empty() {
+            return;
+        }
+        if matches!(signal, Signal::Stop | Signal::Kill) {
+            // Stop them until the set is stable: a stopped process cannot fork.
+            send_to_all(&[daemon], Signal::Stop);
+            loop {
+                send_to_all(&others, Signal::Stop);
+                let now = self.other_processes(daemon);
+                if now.iter().all(|process| others.contains(process)) {
+                    break;
+                }
+                others = now;
+            }
+        }
+        send_to_all(&others, signal);
+        if signal == Signal::Kill {
+            // The next daemon needs their ports.
+            eventually(KILLED_WITHIN, || self.other_processes(daemon).is_empty());
+        }
+    }
+
+    /// Returns whether a process of the node listens on `port`, or may: the sockets of another user's process cannot be listed.
+    fn may_listen_on(&self, daemon: ProcessIdentity, port: u16) -> bool {
+        // `tcp6` is missing without IPv6.
+        let read = |name| self.read_file(&Path::new(NETWORK_FILES).join(name)).unwrap_or_default();
+        let listeners = listening_inodes(&String::from_utf8_lossy(&["tcp", "tcp6"].map(read).concat()), port);
+        let mut processes = std::iter::once(daemon).chain(self.other_processes(daemon));
+        processes.any(|process| match process::socket_inodes(process.pid) {
+            Ok(sockets) => sockets.iter().any(|socket| listeners.contains(socket)),
+            Err(error) => error.kind() == ErrorKind::PermissionDenied,
+        })
     }
 
     /// Notes the exit code, or the signal, with which `wait` returns in a thread of its own.
@@ -360,6 +410,27 @@ impl Host for LocalHost {
         })
     }
 
+    fn other_processes(&self, daemon: ProcessIdentity) -> Vec<ProcessIdentity> {
+        let is_same = process::start_ticks(daemon.pid) == Some(daemon.start_ticks);
+        let mut others = if is_same { process::descendants(daemon.pid) } else { return Vec::new() };
+        let mut detached = self.detached_processes();
+        detached.retain(|process| *process != daemon && !others.contains(process));
+        others.append(&mut detached);
+        others
+    }
+
+    fn has_unknown_listener(&self, port: u16) -> Result<bool, HostError> {
+        if let Some(daemon) = self.daemon()?
+            && self.process_state(daemon)? != ProcessState::Gone
+            // In an attached cluster the user has named the process, which may be behind a proxy.
+            && (self.process.is_some() || self.may_listen_on(daemon, port))
+        {
+            return Ok(false);
+        }
+        let address = SocketAddr::new(self.address, port);
+        self.in_network(|| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
+    }
+
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
         let gone = || self.process_error(process, "is gone");
         if self.process_state(process)? == ProcessState::Gone {
@@ -372,7 +443,7 @@ impl Host for LocalHost {
             // Whoever continues it, perhaps another agent, must find it.
             self.note_daemon(process)?;
         }
-        signal_descendants(process, signal);
+        self.signal_other_processes(process, signal);
         process::send(process, signal).map_err(|errno| match errno {
             rustix::io::Errno::SRCH => gone(),
             other => self.process_error(process, other.to_string()),
@@ -395,35 +466,29 @@ impl Host for LocalHost {
     }
 }
 
-/// The system may consist of several processes: those that the daemon has started get the signal first.
-fn signal_descendants(daemon: ProcessIdentity, signal: Signal) {
-    let mut reached = process::descendants(daemon.pid);
-    if reached.is_empty() {
-        return;
+/// Makes orphaned descendants of the command its children instead of init's. The attribute survives exec.
+#[allow(unsafe_code, reason = "pre_exec has no safe form")]
+fn make_subreaper(command: &mut Command) {
+    // SAFETY: the closure makes one async-signal-safe system call and does not allocate.
+    unsafe { command.pre_exec(|| Ok(nix::sys::prctl::set_child_subreaper(true)?)) };
+}
+
+fn send_to_all(processes: &[ProcessIdentity], signal: Signal) {
+    for process in processes {
+        // A process that has exited in the meantime needs no signal.
+        let _ = process::send(*process, signal);
     }
-    let send_to = |processes: &[ProcessIdentity], signal: Signal| {
-        for one in processes {
-            // One that has ended meanwhile needs none.
-            let _ = process::send(*one, signal);
-        }
+}
+
+/// Returns the inodes of the sockets that listen on `port`, from tables in the format of `/proc/net/tcp` (proc(5)).
+fn listening_inodes(table: &str, port: u16) -> Vec<u64> {
+    const LISTEN: &str = "0A";
+    let suffix = format!(":{port:04X}");
+    let inode = |line: &str| match line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
+        [_, local, _, LISTEN, _, _, _, _, _, inode, ..] if local.ends_with(&suffix) => inode.parse().ok(),
+        _ => None,
     };
-    if matches!(signal, Signal::Stop | Signal::Kill) {
-        // A suspended process starts no other process while the rest is looked for.
-        send_to(&[daemon], Signal::Stop);
-        loop {
-            send_to(&reached, Signal::Stop);
-            let now = process::descendants(daemon.pid);
-            if now.iter().all(|one| reached.contains(one)) {
-                break;
-            }
-            reached = now;
-        }
-    }
-    send_to(&reached, signal);
-    if signal == Signal::Kill {
-        // Whoever starts the daemon again needs their ports.
-        eventually(KILLED_WITHIN, || process::descendants(daemon.pid).is_empty());
-    }
+    table.lines().filter_map(inode).collect()
 }
 
 /// What a command printed, if it ends in time; otherwise it is killed, with all that it has started.

@@ -1,7 +1,9 @@
 //! Small things that several modules need: about processes and files, and about waiting.
 
-use std::fs::OpenOptions;
+use std::fmt::Display;
+use std::fs::{File, Metadata, OpenOptions};
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -68,8 +70,8 @@ pub(crate) fn all() -> std::io::Result<Vec<i32>> {
     Ok(pids)
 }
 
-/// The living processes that a process has started, and those that these have started. O(processes of the machine).
-pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
+/// Returns each live process with the pid of its parent. O(processes of the machine).
+fn live_processes() -> Vec<(i32, ProcessIdentity)> {
     let with_parent = all().unwrap_or_default().into_iter().filter_map(|number| {
         let stat = std::fs::read_to_string(format!("/proc/{number}/stat")).ok()?;
         let field = |field| stat_field(&stat, field);
@@ -77,7 +79,12 @@ pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
         let identity = ProcessIdentity { pid: number, start_ticks: field(START_TIME)?.parse().ok()? };
         lives.then_some((field(PARENT)?.parse::<i32>().ok()?, identity))
     });
-    let all: Vec<(i32, ProcessIdentity)> = with_parent.collect();
+    with_parent.collect()
+}
+
+/// Returns the live descendants of a process.
+pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
+    let all = live_processes();
     let mut found: Vec<ProcessIdentity> = Vec::new();
     let mut parents = vec![pid];
     while let Some(parent) = parents.pop() {
@@ -88,6 +95,50 @@ pub(crate) fn descendants(pid: i32) -> Vec<ProcessIdentity> {
         }
     }
     found
+}
+
+/// Returns the live processes in a network namespace that neither run this program nor descend from a process that does, init aside.
+///
+/// The result is empty for the namespace of this process, which it shares with processes that are none of its business.
+pub(crate) fn detached_in_network(namespace: &File) -> Vec<ProcessIdentity> {
+    let identify = |metadata: Metadata| (metadata.dev(), metadata.ino());
+    let inode =
+        |pid: &dyn Display, link: &str| std::fs::metadata(format!("/proc/{pid}/{link}")).ok().map(identify);
+    let network = namespace.metadata().ok().map(identify);
+    let (Some(own_network), Some(program)) = (inode(&"self", "ns/net"), inode(&"self", "exe")) else {
+        return Vec::new();
+    };
+    if network.is_none_or(|network| network == own_network) {
+        return Vec::new();
+    }
+    let all = live_processes();
+    let parent_of =
+        |pid: &i32| all.iter().find(|(_, process)| process.pid == *pid).map(|(parent, _)| *parent);
+    let is_ours = |pid: i32| {
+        // Bounded, because /proc is not read atomically and pids can be reused.
+        let ancestors = std::iter::successors(Some(pid), parent_of).take(all.len());
+        ancestors.take_while(|pid| *pid > 1).any(|pid| inode(&pid, "exe") == Some(program))
+    };
+    let members = all.iter().map(|(_, process)| *process);
+    members.filter(|process| inode(&process.pid, "ns/net") == network && !is_ours(process.pid)).collect()
+}
+
+/// Returns the inodes of the sockets that a process has open.
+pub(crate) fn socket_inodes(pid: i32) -> std::io::Result<Vec<u64>> {
+    let mut inodes = Vec::new();
+    for descriptor in std::fs::read_dir(format!("/proc/{pid}/fd"))? {
+        match std::fs::read_link(descriptor?.path()) {
+            Ok(target) => {
+                let target = target.to_string_lossy();
+                let inode = target.strip_prefix("socket:[").and_then(|rest| rest.strip_suffix(']'));
+                inodes.extend(inode.and_then(|inode| inode.parse::<u64>().ok()));
+            }
+            // Closed in the meantime.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(inodes)
 }
 
 /// Sends a signal to a process, and never to another one that has its number. The error is [`Errno::SRCH`] if it is gone.

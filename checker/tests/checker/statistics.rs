@@ -67,7 +67,10 @@ fn completions_are_counted_by_function_and_an_open_operation_is_info() {
 fn a_run_that_exercised_nothing_is_unknown() {
     for (text, reason) in [
         ("", "the history has no client operations"),
-        ("0 inv w1; 0 info; 1 inv r; 1 fail", "no operation succeeded: read (attempts: 1), write (attempts: 1)"),
+        (
+            "0 inv w1; 0 info; 1 inv r; 1 fail",
+            "no operation succeeded: read (attempts: 1), write (attempts: 1)",
+        ),
         ("0 inv w1; 0 ok; 1 inv r; 1 fail", "never succeeded: read (attempts: 1)"),
         ("0 inv w1; 0 info; 1 inv w1; 1 fail; 2 inv r; 2 ok nil", "never succeeded: write (attempts: 2)"),
     ] {
@@ -79,7 +82,8 @@ fn a_run_that_exercised_nothing_is_unknown() {
 #[test]
 fn a_function_that_never_succeeded_is_reported_with_its_own_error() {
     let mut events = Vec::new();
-    let failures = [("cas", "conflict"); 3].into_iter().chain([("write", "read-only"), ("append", "no-auth")]);
+    let failures =
+        [("cas", "conflict"); 3].into_iter().chain([("write", "read-only"), ("append", "no-auth")]);
     for (f, error) in failures.map(|(f, error)| (f, Some(Value::from(error)))).chain([("read", None)]) {
         let end = if error.is_some() { EventKind::Fail } else { EventKind::Ok };
         let event = |kind, at| Event::new(at, at, Process::Client(0), kind, f, Value::Nil);

@@ -171,6 +171,7 @@ pub(super) fn daemon_spec(
         env,
         directory: directory.to_owned(),
         log_file: directory.join(format!("{}.log", system.short_name())),
+        port: variables.fill("{port}").parse().ok(),
         clock: needs.clock.as_ref().map(|clock| clock_means(directory, clock)),
         commands,
         data_directory: Some(data_directory(directory, needs)),

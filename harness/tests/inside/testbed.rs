@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use labrys_nemesis::{DaemonSpec, Host, HostError, ProcessState, Signal};
+use labrys_nemesis::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use labrys_testbed::supervisor::TestNamespaces;
 use labrys_testbed::{
     LocalHost, NetnsTestbed, NetnsTestbedConfig, TestbedIdentity, TestbedNode, hosts_from, lifecycle,
@@ -20,6 +20,8 @@ pub const SCENES: &[Body] = &[
     ("a_rule_in_a_node_cuts_one_direction_of_one_link", cut),
     ("a_daemon_is_started_stopped_continued_and_killed", daemon),
     ("an_unexpected_exit_is_distinguished_from_a_kill", unexpected_end),
+    ("signals_reach_detached_processes_and_spare_commands", detached),
+    ("a_listener_outside_the_node_is_detected", unknown_listener),
     ("another_process_has_the_same_hosts", share),
     ("a_full_disk_is_named_and_leaves_no_daemon", full_disk),
     ("a_number_of_nodes_that_does_not_fit_is_refused", node_count),
@@ -195,6 +197,57 @@ fn unexpected_end(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     }
     let missing = DaemonSpec { program: "/no/such/program".into(), ..shell(directory, "") };
     contains(host.start_daemon(&missing).expect_err("no program"), "`/no/such/program -c ` failed: No such")
+}
+
+/// Waits until the file `name` has a pid, and returns that process.
+fn process_in(directory: &Path, name: &str) -> Result<ProcessIdentity> {
+    let read = || {
+        let pid: i32 = std::fs::read_to_string(directory.join(name)).ok()?.trim().parse().ok()?;
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let start_ticks = stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()?;
+        Some(ProcessIdentity { pid, start_ticks })
+    };
+    eventually("the pid is written", || read().is_some())?;
+    Ok(read().ok_or("the process is gone")?)
+}
+
+fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
+    let testbed = build(namespaces, 1, arguments)?;
+    let (host, directory) = (&testbed.hosts()[0], directory_of(arguments)?);
+    let sleeper = |name: &str| format!("sh -c 'echo $$ > {}/{name}; exec sleep 1000'", directory.display());
+    let detach =
+        |wrapper: &str, name: &str| format!("(setsid {wrapper} {} >/dev/null 2>&1 &)", sleeper(name));
+    // A container has a network of its own. A runtime's service starts processes that do not descend from the daemon.
+    let script =
+        format!("{}; {}; exec sleep 1000", detach("env -i", "forked"), detach("unshare -n", "container"));
+    let daemon = host.start_daemon(&shell(directory, &script))?;
+    host.run("sh", &["-c", &detach("", "service")])?;
+    let members = ["forked", "container", "service"].map(|name| process_in(directory, name));
+    let members = members.into_iter().collect::<Result<Vec<_>>>()?;
+    let (runner, script) = (Arc::clone(host), sleeper("command"));
+    std::thread::spawn(move || runner.run_within(Duration::from_secs(600), "sh", &["-c", &script]));
+    let command = process_in(directory, "command")?;
+    let is_in = |process, state| host.process_state(process).is_ok_and(|found| found == state);
+    for (signal, state) in [
+        (Signal::Stop, ProcessState::Stopped),
+        (Signal::Continue, ProcessState::Running),
+        (Signal::Kill, ProcessState::Gone),
+    ] {
+        host.signal(daemon, signal)?;
+        eventually("all processes get the signal", || members.iter().all(|member| is_in(*member, state)))?;
+        same("a command of the harness", host.process_state(command)?, ProcessState::Running)?;
+    }
+    Ok(())
+}
+
+fn unknown_listener(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
+    let testbed = build(namespaces, 1, arguments)?;
+    let node = &testbed.config().nodes[0];
+    let host = LocalHost::new(&node.name, node.address, &node.namespace(), &node.directory)?;
+    host.start_daemon(&shell(directory_of(arguments)?, "exec sleep 1000"))?;
+    same("without a listener", host.has_unknown_listener(7000)?, false)?;
+    let _listener = host.in_network(|| TcpListener::bind((node.address, 7000)))??;
+    same("with a listener of another process", host.has_unknown_listener(7000)?, true)
 }
 
 /// The harness's part: another process, as the nemesis is, kills its daemon and starts another.

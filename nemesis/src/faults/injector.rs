@@ -255,13 +255,29 @@ impl<'a> Node<'a> {
             return Ok(None);
         }
         self.wait_for_end(process)?;
+        self.verify_no_unknown_listener()?;
         Ok(Some(process))
+    }
+
+    /// Verifies a kill or a pause from outside: no process that the signal missed serves the node's port.
+    pub fn verify_no_unknown_listener(&self) -> Done {
+        let Some(port) = self.engine.daemons.get(self.name).and_then(|daemon| daemon.port) else {
+            return Ok(());
+        };
+        let closed = || self.host.has_unknown_listener(port).map(|is_open| (!is_open).then_some(()));
+        let still_open = || {
+            format!(
+                "port {port} still accepts connections: its server is not a process of this node. Run the server from the `start` command, not \
+                 through a service such as dockerd or systemd"
+            )
+        };
+        Ok(self.engine.patience.wait_for(closed)?.ok_or_else(still_open)?)
     }
 
     /// Sees that the daemon is dead.
     pub fn is_down(&self) -> Done {
         match self.living()? {
-            None => Ok(()),
+            None => self.verify_no_unknown_listener(),
             Some((process, _)) => {
                 Err(format!("something else has started the daemon again, as process {}", process.pid).into())
             }

@@ -47,6 +47,7 @@ impl Injector for Pause {
             return Ok(());
         };
         let state = node.settled(process, "has not stopped", |state| state != ProcessState::Running)?;
+        node.verify_no_unknown_listener()?;
         node.saw(match state {
             ProcessState::Stopped => Effect::ProcessStopped { process },
             _ => Effect::NoProcess,

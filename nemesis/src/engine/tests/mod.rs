@@ -123,6 +123,18 @@ fn wrong_clocks(numbers: &[u8], change: ClockChange) -> Fault<Nodes> {
     Fault::Clock { target: nodes(numbers), change }
 }
 
+#[test]
+fn a_kill_or_pause_that_misses_the_server_is_refused_and_has_no_effect() {
+    for fault in [kill(&[1]), pause(&[1])] {
+        let mut bench = bench(1);
+        bench.host(1).state().has_unknown_listener = true;
+        let failure = bench.engine.apply(0, fault).unwrap_err();
+        assert!(failure.to_string().contains("port 7000 still accepts connections"), "{failure}");
+        assert!(!failure.faults[0].evidence.took_effect);
+        bench.assert_clean();
+    }
+}
+
 fn lossy(numbers: &[u8]) -> Fault<Nodes> {
     let fault = LinkFault { loss_permille: 1000, ..LinkFault::default() };
     Fault::Network { target: nodes(numbers), fault }

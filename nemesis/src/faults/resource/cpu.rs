@@ -157,9 +157,10 @@ impl<'a> CpuLimiter<'a> {
     fn send(&self, percent: Option<u32>, is_held: bool) -> Done {
         let host = self.node.host;
         let last: Option<CpuLimitCommand> = read_json(host, &self.file)?;
-        let serial = last.map_or(1, |last| last.serial + 1);
+        let serial = last.as_ref().map_or(1, |last| last.serial + 1);
         let Some(percent) = percent.or(last.map(|last| last.percent)) else { return Ok(()) };
-        let command = CpuLimitCommand { serial, process: self.process, percent, is_held };
+        let processes = [vec![self.process], host.other_processes(self.process)].concat();
+        let command = CpuLimitCommand { serial, processes, percent, is_held };
         host.write_file(&self.file, &serde_json::to_vec(&command)?)?;
         if self.living()?.is_none() {
             if self.node.engine.programs.cpu.is_empty() {

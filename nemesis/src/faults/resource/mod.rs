@@ -110,13 +110,21 @@ fn limit_in(effect: &Effect) -> Option<&Limit> {
     }
 }
 
-/// Plans how the daemon that lives on the node is limited: as by another fault of its kind, which knows what there was before, or as
-/// `first` says.
+/// Plans the limit of the node's daemon.
 fn plan(node: &Node<'_>, first: impl FnOnce(ProcessIdentity) -> Result<Limit, Problem>) -> Done {
-    let Some((process, _)) = node.living()? else {
+    let Some((daemon, _)) = node.living()? else {
         node.saw(Effect::NoProcess);
         return Ok(());
     };
+    plan_for(node, daemon, first)
+}
+
+/// Plans the limit of one process. Reuses the plan of an overlapping fault of the same kind, which has the original value; otherwise calls `first`.
+fn plan_for(
+    node: &Node<'_>,
+    process: ProcessIdentity,
+    first: impl FnOnce(ProcessIdentity) -> Result<Limit, Problem>,
+) -> Done {
     let kind = |fault: &Fault<Nodes>| fault_of(fault).map(|fault| discriminant(&fault));
     let this = kind(&node.fault.resolved);
     let same = node.others().filter(|other| kind(&other.resolved) == this);

@@ -3,7 +3,7 @@
 //! What a process had is written down before it is changed, and given back to it: it may have been started with other limits than a process
 //! has that is started on the node now.
 
-use super::{cat, others_with, plan, planned};
+use super::{cat, limit_in, others_with, plan, plan_for};
 use crate::evidence::{Effect, Limit, LimitMechanism};
 use crate::faults::injector::{Done, Injector, Node, Problem};
 use crate::host::{Host, ProcessIdentity};
@@ -51,45 +51,52 @@ const OPEN_FILES: Resource = Resource { option: "nofile", line: "Max open files"
 
 impl Injector for Descriptors {
     fn prepare(&self, node: &Node<'_>) -> Done {
-        plan(node, |process| OPEN_FILES.plan(node.host, process))
+        let first = |process| OPEN_FILES.plan(node.host, process);
+        plan(node, first)?;
+        let others = node.living()?.map(|(daemon, _)| node.host.other_processes(daemon)).unwrap_or_default();
+        others.into_iter().try_for_each(|process| plan_for(node, process, first))
     }
 
     fn apply(&self, node: &Node<'_>) -> Done {
-        let Some(limit) = planned(node) else { return Ok(()) };
-        let lowered = highest_descriptor(node.host, limit.process)
-            .and_then(|highest| OPEN_FILES.set(node.host, limit.process, &(highest + 1).to_string()));
-        node.unless_gone(limit.process, lowered).map(drop)
+        for limit in node.earlier().filter_map(limit_in) {
+            let lowered = highest_descriptor(node.host, limit.process)
+                .and_then(|highest| OPEN_FILES.set(node.host, limit.process, &(highest + 1).to_string()));
+            node.unless_gone(limit.process, lowered)?;
+        }
+        Ok(())
     }
 
     fn verify(&self, node: &Node<'_>) -> Done {
-        let Some(limit) = planned(node) else { return Ok(()) };
-        let read = OPEN_FILES.limit(node.host, limit.process);
-        let Some(now) = node.unless_gone(limit.process, read)? else { return Ok(()) };
-        // Only a number is less than `unlimited`.
+        // `unlimited` is greater than any number.
         let number = |text: &str| text.parse().unwrap_or(u64::MAX);
-        let usual = limit.back_to.as_deref().map_or(u64::MAX, number);
-        node.saw(Effect::DescriptorsLimited { process: limit.process, limit: number(&now), usual });
+        for limit in node.earlier().filter_map(limit_in) {
+            let read = OPEN_FILES.limit(node.host, limit.process);
+            let Some(now) = node.unless_gone(limit.process, read)? else { continue };
+            let usual = limit.back_to.as_deref().map_or(u64::MAX, number);
+            node.saw(Effect::DescriptorsLimited { process: limit.process, limit: number(&now), usual });
+        }
         Ok(())
     }
 
     fn undo(&self, node: &Node<'_>) -> Done {
-        let Some(limit) = planned(node) else { return Ok(()) };
-        if others_with(node, limit).next().is_some() {
-            node.saw(Effect::StillHeld);
-            return Ok(());
+        for limit in node.earlier().filter_map(limit_in) {
+            if others_with(node, limit).next().is_some() {
+                node.saw(Effect::StillHeld);
+            } else {
+                node.unless_gone(limit.process, OPEN_FILES.give_back(node, limit))?;
+            }
         }
-        node.unless_gone(limit.process, OPEN_FILES.give_back(node, limit)).map(drop)
+        Ok(())
     }
 
     fn verify_undone(&self, node: &Node<'_>) -> Done {
-        let Some(limit) = planned(node) else { return Ok(()) };
-        if others_with(node, limit).next().is_some() {
-            return Ok(());
+        let limits = node.earlier().filter_map(limit_in);
+        for limit in limits.filter(|limit| others_with(node, limit).next().is_none()) {
+            if node.unless_gone(limit.process, OPEN_FILES.is_given_back(node, limit))? == Some(false) {
+                return Err("its limit of open files has not been restored".into());
+            }
         }
-        match node.unless_gone(limit.process, OPEN_FILES.is_given_back(node, limit))? {
-            Some(false) => Err("it may still have no more files open than it had".into()),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 }
 
