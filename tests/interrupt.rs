@@ -48,7 +48,9 @@ fn an_interrupted_real_run_is_unknown_and_stays_so_when_it_is_checked_again() {
         let reason = format!("interrupted by SIG{signal}");
         interrupt(child, signal).expect_code(UNKNOWN).expect_words(&[&reason]);
         assert_eq!(verdict(&directory.path().join("labrys-runs/latest"))["validity"], "unknown");
-        run(directory.path(), "check labrys-runs/latest/history.jsonl").expect_code(UNKNOWN).expect_words(&[&reason]);
+        run(directory.path(), "check labrys-runs/latest/history.jsonl")
+            .expect_code(UNKNOWN)
+            .expect_words(&[&reason]);
         assert_eq!(processes_in(directory.path()), Vec::<String>::new());
     }
 }

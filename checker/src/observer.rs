@@ -1,32 +1,31 @@
-//! The conventions for what the harness itself saw: events of the process `observer`, of kind `info`, and those of the
-//! nemesis. The harness writes them, the checkers in [`crate::invariants`] read them.
+//! The schema of observer and nemesis events. The harness writes them, and the checkers in [`crate::invariants`] read them.
+//! Observer events have the process `observer` and the kind `info`.
 //!
-//! | `f` | value | says |
+//! | `f` | value | meaning |
 //! | --- | --- | --- |
-//! | `leader` | `{"node": "n1", "term": 5}` | node n1 is leader of term 5 (it said so itself) |
-//! | `primary` | `{"node": "n1"}` | n1, of a system that shows no terms, has begun to lead (it said so itself); only reports read it |
-//! | `digest` | `{"node": "n1", "applied": 123, "digest": "9f86…"}` | n1's state has that digest after the entry with index 123 |
-//! | `exit` | `{"node": "n1", "status": "exit 101", "expected": false, "log": ["…"]}` | n1's process ended; `expected` if the harness ended it; the last lines of its log, and `log-file`, where that is in the run directory. With `"environment": "its disk is full"` the environment was to blame, not the node |
-//! | `recovery` | `{"recovered": true, "what": "…", "after_ms": 812}` | whether the system came back when all faults were undone, in words, and how long it took if it did |
-//! | `liveness` | `{"passed": true, "what": "…"}` | whether the system, once it had recovered, passed a liveness check, in words |
-//! | `final-reads` | `{"recovered": true}` | from here on clients only read what is there, after a recovery or without one |
-//! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log says that an invariant of its own is broken |
-//! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault that waited in vain: for an event, in words, or for the nemesis, which was busy or had spent the outage budget |
-//! | `retried-writes` | `12` | how often clients sent a write again although an earlier attempt may have taken effect; only reports read it |
-//! | `clock` | `{"node": "n1", "offset-us": -1200}` | how far n1's clock is ahead of the machine's, as it reads them itself |
-//! | `finding` | `{"check": "log-matching", "validity": "invalid", "reason": "…"}` | the result of a check that is possible only during the run, e.g. by an oracle of the simulator |
+//! | `leader` | `{"node": "n1", "term": 5}` | n1 reports that it is the leader of term 5 |
+//! | `primary` | `{"node": "n1"}` | n1 reports that it became leader, in a system without terms; for reports only |
+//! | `digest` | `{"node": "n1", "applied": 123, "digest": "9f86…"}` | digest of n1's state after applying entry 123 |
+//! | `exit` | `{"node": "n1", "status": "exit 101", "expected": false, "log": ["…"]}` | n1's process exited; `expected` if the harness caused it. `log` is the tail of its log, and `log-file` the path in the run directory. `"environment": "its disk is full"` attributes the exit to the environment |
+//! | `recovery` | `{"recovered": true, "what": "…", "after_ms": 812}` | whether the system recovered after all faults were undone, and how long that took |
+//! | `liveness` | `{"passed": true, "what": "…"}` | result of a liveness check after recovery |
+//! | `final-reads` | `{"recovered": true}` | start of the final reads |
+//! | `invariant` | `{"node": "n1", "what": "…"}` | n1's log reports a violated internal invariant |
+//! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget was spent |
+//! | `retried-writes` | `12` | number of writes retried after an attempt with an unknown outcome; for reports only |
+//! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's, as measured by n1 |
+//! | `finding` | `{"check": "log-matching", "validity": "invalid", "reason": "…"}` | result of a check that is possible only during the run, e.g. by a simulator oracle |
 //! | `run-started` | `null` | first event of a real run; a simulated run begins with `leader` |
 //! | `stopped-early` | `{"what": "interrupted by SIGTERM after 6.0 s"}` | a signal or `--fail-fast` stopped the run before its time limit |
 //! | `run-ended` | `null` | last event of every run; without it, the history is truncated |
 //!
-//! Events of the observer with other functions are for other readers and are passed over. One with these functions and
-//! another shape is an error of whoever wrote the history, not a violation.
+//! Checkers ignore observer events with other functions. A malformed event is an input error, not a violation.
 //!
-//! Nemesis events come in pairs around the work of applying or undoing a fault:
-//! `{"fault": 3, "action": "apply" | "undo", "phase": "invoke" | "complete", "took_effect": true, …}`; the `fault` is whatever
-//! names it within the run, and `took_effect`, at the end of a step, whether the fault has been seen to have an effect so far (a
-//! pause shows when it is applied, a partition by the packets that it has dropped when it is undone). An event without a phase
-//! counts as both, one with an error (the fault could not be applied) as neither.
+//! Nemesis events come in pairs that bracket the step of applying or undoing a fault:
+//! `{"fault": 3, "action": "apply" | "undo", "phase": "invoke" | "complete", "took_effect": true, …}`. `fault` identifies the
+//! fault within the run. On completion, `took_effect` says whether an effect has been observed so far: a pause is confirmed when
+//! it is applied, a partition by its drop counters when it is undone. An event without a phase counts as both phases. An event
+//! with an error is ignored.
 
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;
@@ -60,23 +59,23 @@ pub fn finding(check: &str, validity: Validity, reason: &str) -> Draft {
 /// A fault that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedFault {
-    /// What kind of fault it is: the function of its events.
+    /// The fault's kind: the function of its events.
     pub kind: String,
     /// When it was applied.
     pub applied_ns: u64,
-    /// When the last attempt to undo it began, if there was any.
+    /// Start of the last attempt to undo it, if any.
     pub undo_ns: Option<u64>,
-    /// When it was undone, if it was.
+    /// Time at which it was successfully undone, if ever.
     pub undone_ns: Option<u64>,
-    /// Whether it took effect; `None` if none of its events says.
+    /// Whether it took effect; `None` if its events do not say.
     pub took_effect: Option<bool>,
 }
 
-/// All faults that were applied, in that order. Other events of the nemesis, phases of other names, and steps that failed are passed over.
+/// Returns the applied faults in order of application. Ignores other nemesis events, unknown phases and failed steps.
 #[must_use]
 pub fn applied_faults(history: &History) -> Vec<AppliedFault> {
     let mut faults: Vec<AppliedFault> = Vec::new();
-    // Those that are not undone, by name.
+    // Positions of the active faults, by id.
     let mut open: FxHashMap<&Value, usize> = FxHashMap::default();
     for event in history.named(Process::NEMESIS).filter(|event| event.error().is_none()) {
         let Some(name) = event.value.get("fault") else { continue };
@@ -106,7 +105,7 @@ pub fn applied_faults(history: &History) -> Vec<AppliedFault> {
         }
         let Some(&position) = open.get(name) else { continue };
         let fault = &mut faults[position];
-        let took_effect = event.value.get("took_effect").or_else(|| event.value.get("bit"));
+        let took_effect = event.value.get("took_effect");
         if let Some(Value::Bool(took_effect)) = took_effect {
             fault.took_effect = Some(*took_effect || fault.took_effect == Some(true));
         }
@@ -121,10 +120,10 @@ pub fn applied_faults(history: &History) -> Vec<AppliedFault> {
     faults
 }
 
-/// What `read` makes of the value of each event of the observer with the function `f`, with the event's index.
+/// Parses each observer event with the function `f`, and returns the results with their event indices.
 ///
 /// # Errors
-/// [`CheckError::Convention`] if it makes nothing of one.
+/// [`CheckError::Convention`] if `read` rejects a value.
 pub(crate) fn observed<T>(
     history: &History,
     f: &str,
@@ -150,7 +149,8 @@ pub(crate) fn parse_event<T>(
     })
 }
 
-/// Words in the line of a log that says why a program ended. The first ones are the clearest: others are also in logs of programs that go on.
+/// Keywords that mark the cause of a crash in a log, most specific first. They only select the line to quote, and never affect a
+/// verdict.
 const REASONS: [&str; 9] = [
     "panic",
     "segmentation fault",
@@ -163,12 +163,13 @@ const REASONS: [&str; 9] = [
     "exception",
 ];
 
-/// What the last lines of a log say about why the program ended; `None` if no line does. Registers or a trace of the stack may follow.
+/// Returns the log line that most likely explains a crash. It need not be the last one: a register dump or stack trace may
+/// follow.
 pub(crate) fn reason_in_log(lines: &[&str]) -> Option<String> {
     let line_with = |word: &&str| lines.iter().position(|line| line.to_lowercase().contains(*word));
     let position = REASONS.iter().find_map(line_with)?;
     let line = lines[position].trim();
-    // Rust has the place of a panic in one line, and its message in the next.
+    // Rust prints the location of a panic on one line and its message on the next.
     let message = lines.get(position + 1).filter(|_| line.ends_with(':'));
     Some(message.map_or_else(|| line.to_owned(), |message| format!("{line} {}", message.trim())))
 }

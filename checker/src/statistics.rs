@@ -1,14 +1,14 @@
-//! [`Statistics`]: how many operations of each function ended how, and whether the run exercised anything at all.
+//! [`Statistics`]: counts outcomes by function, and detects vacuous runs.
 //!
-//! A run in which nothing succeeded proves nothing, so it is *unknown*, never valid:
-//! - no client operation at all, or none that ended `ok`;
-//! - a function that was attempted and never once ended `ok`, unless it is one whose failure is an answer: a `cas` may find another value
-//!   every time, a `revoke` a lease that has ended; or one of Jepsen's that reads and writes nothing, as `crash`, which replaces a client. Most of
-//!   all reads: without one, nothing was observed;
-//! - a run of the harness without faults, in which operations succeeded in fewer than half of the seconds: the system hung, or the clients do
-//!   not work. With faults, that is for [`Available`](crate::invariants::Available), which has limits.
+//! A run is *unknown* if
 //!
-//! This checker finds nothing invalid. O(n log n).
+//! - it has no client operation that completed `ok`;
+//! - a function was attempted and never completed `ok`. Exempt are functions whose failure is a valid response (`cas`, `revoke`),
+//!   and Jepsen operations that access no data (`crash`, which replaces a client);
+//! - the harness injected no faults, yet operations succeeded in fewer than half of the seconds: the system hung, or the clients
+//!   are broken. Runs with faults are left to [`Available`](crate::invariants::Available).
+//!
+//! This checker never reports *invalid*. O(n log n).
 
 use std::collections::BTreeMap;
 
@@ -21,17 +21,17 @@ use crate::invariants::{attempts, seconds_with_success};
 use crate::observer::applied_faults;
 use crate::verdict::{CheckVerdict, Validity};
 
-/// Functions that may fail every time in a sound run.
+/// Functions that may always fail against a correct system.
 const MAY_ALWAYS_FAIL: [&str; 4] = ["cas", "crash", "debug-topic-partitions", "revoke"];
 
-/// In a shorter run, a slow machine may need half of the time for the first answers.
+/// Minimum run length for hang detection. In a shorter run, a slow machine may need half of the time to warm up.
 const SHORT_RUN_S: u64 = 5;
 
 /// The checker `statistics`.
 #[derive(Clone, Copy, Debug)]
 pub struct Statistics;
 
-/// How the operations of one function ended.
+/// Outcome counts of one function.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Counts {
     ok: u64,
@@ -42,20 +42,20 @@ struct Counts {
 pub(crate) struct Function<'h> {
     pub name: &'h str,
     counts: Counts,
-    /// Its first operations.
+    /// A sample: its first operations.
     pub first: Vec<Operation<'h>>,
 }
 
-/// The functions of a history in order of their names, each with so many operations at most. O(n).
+/// Groups operations by function, sorted by name, and keeps the `first` earliest operations of each. O(n).
 pub(crate) fn functions<'h>(operations: &[Operation<'h>], first: usize) -> Vec<Function<'h>> {
     let mut functions: Vec<Function<'h>> = Vec::new();
-    let mut place_of: FxHashMap<&str, usize> = FxHashMap::default();
+    let mut position_of: FxHashMap<&str, usize> = FxHashMap::default();
     for operation in operations {
-        let place = *place_of.entry(operation.f()).or_insert(functions.len());
-        if place == functions.len() {
+        let position = *position_of.entry(operation.f()).or_insert(functions.len());
+        if position == functions.len() {
             functions.push(Function { name: operation.f(), counts: Counts::default(), first: Vec::new() });
         }
-        let function = &mut functions[place];
+        let function = &mut functions[position];
         match operation.completion().kind() {
             EventKind::Ok => function.counts.ok += 1,
             EventKind::Fail => function.counts.fail += 1,
@@ -96,19 +96,19 @@ fn vacuity(functions: &[Function<'_>], operations: &[Operation<'_>]) -> Option<S
     Some(format!("{summary}: {list}"))
 }
 
-/// Why a run without faults proves little although operations succeeded, if that is so.
+/// Returns a reason if a fault-free run made no progress for most of its time.
 fn hang(history: &History) -> Option<String> {
     let (succeeded_s, all_s) = seconds_with_success(history)?;
     let is_hang = all_s >= SHORT_RUN_S && 2 * succeeded_s < all_s && applied_faults(history).is_empty();
     let attempts = is_hang.then(|| attempts(history))?;
-    // If all of them succeeded, the system is only slow.
+    // If every operation succeeded, the system is merely slow.
     attempts.iter().any(|operation| operation.completion().kind() != EventKind::Ok).then(|| {
         let error = most_frequent_error(&attempts);
         format!("operations succeeded in only {succeeded_s} of {all_s} s, though no fault was active{error}")
     })
 }
 
-/// The error that most of these operations ended with, in words; empty if none was recorded.
+/// Formats the most frequent error of `operations` as a suffix for a reason; empty if they have no errors.
 fn most_frequent_error(operations: &[Operation<'_>]) -> String {
     let mut errors: Vec<String> = Vec::new();
     for operation in operations {

@@ -1,6 +1,6 @@
-//! The harness's end of the connection to the nemesis process. Blocking: requests are few and their answers quick.
+//! The harness's side of the connection to the nemesis process. It blocks, because requests are rare and fast.
 //!
-//! Dropping the client closes the connection, if it owned the writer; the nemesis then undoes everything.
+//! Dropping the client closes the connection if it owns the writer. The nemesis then undoes all faults.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Write};
@@ -12,18 +12,18 @@ use crate::host::DaemonSpec;
 use crate::lines;
 use crate::protocol::{Failure, FaultReport, Outcome, Request};
 
-/// A request was not carried out.
+/// A request to the nemesis failed.
 #[derive(Debug, Error)]
-#[allow(missing_docs, reason = "the messages say what it is")]
+#[allow(missing_docs, reason = "the error messages document the variants")]
 pub enum ClientError {
     #[error("{0}")]
     Refused(Failure),
     #[error("the connection to the nemesis failed: {0}")]
     Connection(#[from] std::io::Error),
-    /// The nemesis has ended. Its journal says what may be left.
-    #[error("the nemesis has ended before it answered")]
+    /// The nemesis exited. Its journal lists the faults that may still be active.
+    #[error("the nemesis exited before it responded")]
     Ended,
-    #[error("the nemesis gave no proper answer: {0}")]
+    #[error("malformed response from the nemesis: {0}")]
     Confused(String),
 }
 
@@ -35,7 +35,7 @@ pub struct NemesisClient<R, W> {
 }
 
 impl<R: BufRead, W: Write> NemesisClient<R, W> {
-    /// Over the nemesis's standard output and standard input.
+    /// Creates a client from the nemesis's standard output and standard input.
     pub fn new(reader: R, writer: W) -> Self {
         NemesisClient { reader, writer }
     }
@@ -43,41 +43,41 @@ impl<R: BufRead, W: Write> NemesisClient<R, W> {
     /// Applies a fault.
     ///
     /// # Errors
-    /// See [`ClientError`]; a [`Failure`] says in `left_behind` whether the fault may be there nevertheless.
+    /// See [`ClientError`]. [`Failure::left_behind`] says whether the fault may be active despite the error.
     pub fn apply(&mut self, fault_id: u64, resolved: Fault<Nodes>) -> Result<FaultReport, ClientError> {
-        self.ask_about_one(&Request::Apply { fault_id, resolved })
+        self.request_one(&Request::Apply { fault_id, resolved })
     }
 
     /// Undoes a fault.
     pub fn undo(&mut self, fault_id: u64) -> Result<FaultReport, ClientError> {
-        self.ask_about_one(&Request::Undo { fault_id })
+        self.request_one(&Request::Undo { fault_id })
     }
 
-    /// Undoes everything.
+    /// Undoes all active faults.
     pub fn undo_all(&mut self) -> Result<Vec<FaultReport>, ClientError> {
         self.ask(&Request::UndoAll)
     }
 
-    /// Says how daemons are started, by node.
+    /// Sends the daemon specifications, by node.
     pub fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), ClientError> {
         self.ask(&Request::SetDaemons { daemons }).map(drop)
     }
 
-    fn ask_about_one(&mut self, request: &Request) -> Result<FaultReport, ClientError> {
+    fn request_one(&mut self, request: &Request) -> Result<FaultReport, ClientError> {
         let report = self.ask(request)?.pop();
-        report.ok_or_else(|| ClientError::Confused("it has no report of the fault".to_owned()))
+        report.ok_or_else(|| ClientError::Confused("the fault's report is missing".to_owned()))
     }
 
-    /// Has a request carried out.
+    /// Sends a request and waits for the response.
     pub fn ask(&mut self, request: &Request) -> Result<Vec<FaultReport>, ClientError> {
         self.writer.write_all(lines::render(request)?.as_bytes())?;
         self.writer.flush()?;
-        let mut answer = String::new();
-        if self.reader.read_line(&mut answer)? == 0 {
+        let mut response = String::new();
+        if self.reader.read_line(&mut response)? == 0 {
             return Err(ClientError::Ended);
         }
-        let outcome: Outcome = serde_json::from_str(&answer)
-            .map_err(|error| ClientError::Confused(format!("{error} in {answer:?}")))?;
+        let outcome: Outcome = serde_json::from_str(&response)
+            .map_err(|error| ClientError::Confused(format!("{error} in {response:?}")))?;
         outcome.map_err(ClientError::Refused)
     }
 }

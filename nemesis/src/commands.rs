@@ -1,7 +1,6 @@
-//! [`Commands`]: the commands that the system under test understands, as data: command lines that the nemesis runs on its nodes.
+//! [`Commands`]: the administrative commands of the system under test, as command lines that the nemesis runs on its nodes.
 //!
-//! So the nemesis knows nothing of any system. The harness knows the reference store's command lines; those of another system
-//! are in the configuration of the test.
+//! They come from the system's description or the test's configuration, so the nemesis needs no knowledge of any system.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,21 +18,21 @@ pub struct CommandLine(pub Vec<String>);
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Verify {
     pub command: CommandLine,
-    /// Where it is in the JSON that is printed (RFC 6901: `/nodes/0/answer/term`). Without it, all that is printed is it.
+    /// JSON Pointer into the output (RFC 6901), e.g. `/nodes/0/answer/term`. Without it, the whole output is the value.
     pub pointer: Option<String>,
 }
 
 /// A command to the system under test.
 ///
-/// In a file it is a table with these fields, or only its command line: `flush = ["redis-cli", "bgsave"]`.
+/// In TOML it is either a table with these fields or just a command line: `flush = ["redis-cli", "bgsave"]`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(from = "GivenCommand")]
+#[serde(from = "RawCommand")]
 pub struct NodeCommand {
     /// The command line.
     pub run: CommandLine,
-    /// Undoes it; may be run several times. Without it the command is not undone.
+    /// Undoes the command; must be idempotent. Without it, the command is not undone.
     pub undo: Option<CommandLine>,
-    /// Reads what the command changes. Without it, the command took effect if it succeeded.
+    /// Reads the state that the command changes. Without it, success counts as an effect.
     pub verify: Option<Verify>,
 }
 
@@ -43,70 +42,70 @@ pub struct NodeCommand {
     deny_unknown_fields,
     expecting = "a command line (a list of words), or a table with `run` and perhaps `undo` and `verify`"
 )]
-enum GivenCommand {
+enum RawCommand {
     Line(CommandLine),
     Table { run: CommandLine, undo: Option<CommandLine>, verify: Option<Verify> },
 }
 
-impl From<GivenCommand> for NodeCommand {
-    fn from(given: GivenCommand) -> NodeCommand {
-        match given {
-            GivenCommand::Line(run) => NodeCommand { run, undo: None, verify: None },
-            GivenCommand::Table { run, undo, verify } => NodeCommand { run, undo, verify },
+impl From<RawCommand> for NodeCommand {
+    fn from(raw: RawCommand) -> NodeCommand {
+        match raw {
+            RawCommand::Line(run) => NodeCommand { run, undo: None, verify: None },
+            RawCommand::Table { run, undo, verify } => NodeCommand { run, undo, verify },
         }
     }
 }
 
-/// The commands that a node understands.
+/// The commands that a node supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Commands {
-    /// By name: those of [`NodeCommandName`].
+    /// Commands by [`NodeCommandName::key`].
     #[serde(default)]
     pub by_name: BTreeMap<String, NodeCommand>,
-    /// How it is told that something is to happen at a named place in it.
+    /// Commands that control failpoints.
     pub failpoints: Option<Box<FailpointCommands>>,
-    /// How its cluster's members are changed.
+    /// Commands that change the cluster's membership.
     pub membership: Option<Box<MembershipCommands>>,
 }
 
-/// How the members of a node's cluster are listed and changed. In the command lines stand `{id}` for a member and `{member-address}` for where
-/// it is reached.
+/// Commands that list and change the cluster's members. The placeholders `{id}` and `{member-address}` identify a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct MembershipCommands {
-    /// Where the node is reached, as members are listed.
+    /// This node's address, as it appears in the member list.
     pub address: String,
-    /// Prints the members as the leader sees them, or this node, as a JSON object: `{"node":1,"leader":1,"members":[{"id":1,"address":
-    /// "10.0.0.1:7000","role":"voter"}],"joint":false,"index":1,"committed":true,"last_id":1}`. A role is `voter`, `learner`, or something in between.
+    /// Prints the members, as seen by the leader or by this node, as a JSON object:
+    /// `{"node":1,"leader":1,"members":[{"id":1,"address":"10.0.0.1:7000","role":"voter"}],"joint":false,"index":1,"committed":true,"last_id":1}`.
+    /// A role is `voter`, `learner`, or a transitional state.
     pub list: CommandLine,
-    /// Prints which member the node's process is.
+    /// Prints the member id of this node's process.
     pub identify: Verify,
-    /// Adds a member without a vote.
+    /// Adds a learner.
     pub add: CommandLine,
-    /// Gives it a vote.
+    /// Promotes a learner to voter.
     pub promote: CommandLine,
     pub remove: CommandLine,
     pub transfer: CommandLine,
-    /// Makes several changes by way of a joint configuration; the words below are added for those that there are.
+    /// Makes several changes through a joint configuration. The arguments below are appended as needed.
     pub joint: CommandLine,
-    /// With `{ids}`, separated by commas: those that get a vote.
+    /// Argument for promotions. `{ids}` is a comma-separated list.
     pub joint_promote: String,
     pub joint_remove: String,
     pub joint_demote: String,
-    /// The arguments of a daemon that is to join as member `{id}`.
+    /// Arguments of a daemon that joins as member `{id}`.
     pub joiner_args: Vec<String>,
-    /// What it must find empty.
+    /// The directory that must be empty when it joins.
     pub data_directory: PathBuf,
 }
 
-/// Something that happens to whoever passes a named place in the system's process.
+/// An action at a named point in the code of the system under test.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Failpoint {
-    /// The place, by the system's name.
+    /// The failpoint's name.
     pub at: String,
-    /// What happens, in the system's words.
+    /// The action, in the system's own syntax.
     pub action: String,
 }
 
@@ -116,25 +115,25 @@ impl fmt::Display for Failpoint {
     }
 }
 
-/// How a node's failpoints are set and cleared. The command lines contain `{failpoint}` for the place and `{action}`.
+/// Commands that set and clear a node's failpoints. The placeholders are `{failpoint}` and `{action}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct FailpointCommands {
-    /// Sets an action for the place until it is cleared. It replaces an earlier one.
+    /// Sets a failpoint's action, replacing any earlier one.
     pub set: CommandLine,
-    /// Clears the place. It may be run several times.
+    /// Clears a failpoint; must be idempotent.
     pub clear: CommandLine,
-    /// Prints all places, as a JSON array: `[{"name":"before-sync","action":"exit","struck":0}]`, with `null` for no action; `struck` is how
-    /// often the latest action there has happened, also after it was cleared.
+    /// Prints all failpoints as a JSON array: `[{"name":"before-sync","action":"exit","struck":0}]`. `action` is `null` if none
+    /// is set. `struck` is the hit count of the latest action, and survives clearing.
     pub list: Verify,
-    /// The places from which a fault draws one.
+    /// The failpoints from which a fault chooses.
     pub places: Vec<String>,
-    /// The actions from which it draws one.
+    /// The actions from which a fault chooses.
     pub actions: Vec<String>,
 }
 
 impl FailpointCommands {
-    /// Everything that a fault may draw.
+    /// Returns every combination of failpoint and action.
     pub fn all(&self) -> Vec<Failpoint> {
         let at = |at: &String| {
             let failpoint = |action: &String| Failpoint { at: at.clone(), action: action.clone() };
@@ -144,28 +143,28 @@ impl FailpointCommands {
     }
 }
 
-/// Which command.
+/// Selects the command that an application fault runs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeCommandName {
-    /// `snapshot`: write the state down.
+    /// `snapshot`: write a snapshot of the state.
     Snapshot,
-    /// `compact`: forget what is not needed any more.
+    /// `compact`: discard old log entries or revisions.
     Compact,
-    /// `defrag`: give back the room that is not needed any more.
+    /// `defrag`: release unused space.
     Defrag,
-    /// One of the commands of the configuration, by chance.
+    /// A random user-defined command.
     AnyCommand,
-    /// This command of the configuration.
+    /// The user-defined command with this name.
     Command(String),
-    /// That something is to happen at a place in the process, drawn by chance.
+    /// A random failpoint.
     AnyFailpoint,
-    /// That this is to happen.
+    /// A specific failpoint.
     Failpoint(Failpoint),
 }
 
 impl NodeCommandName {
-    /// The key in [`Commands::by_name`].
+    /// Returns the key in [`Commands::by_name`].
     pub fn key(&self) -> &str {
         match self {
             NodeCommandName::Snapshot => "snapshot",
@@ -178,13 +177,13 @@ impl NodeCommandName {
         }
     }
 
-    /// Whether it is that something is to happen at a place in the process.
+    /// Returns whether this sets a failpoint.
     pub fn is_failpoint(&self) -> bool {
         matches!(self, NodeCommandName::AnyFailpoint | NodeCommandName::Failpoint(_))
     }
 
-    /// Those that have a meaning of their own, which a system may understand or not.
-    pub const OF_SYSTEMS: [NodeCommandName; 3] =
+    /// The standard commands. A system may support any subset.
+    pub const STANDARD: [NodeCommandName; 3] =
         [NodeCommandName::Snapshot, NodeCommandName::Compact, NodeCommandName::Defrag];
 }
 
@@ -198,7 +197,7 @@ impl fmt::Display for NodeCommandName {
 }
 
 impl CommandLine {
-    /// The words with `{name}` replaced by its value, for each of `values`.
+    /// Returns the command line with each `{name}` replaced by its value.
     pub fn filled(&self, values: &[(&str, &str)]) -> CommandLine {
         let fill = |word: String, (name, value): &(&str, &str)| word.replace(&format!("{{{name}}}"), value);
         CommandLine(self.0.iter().map(|word| values.iter().fold(word.clone(), fill)).collect())
@@ -206,7 +205,7 @@ impl CommandLine {
 }
 
 impl NodeCommand {
-    /// All of its command lines with `{name}` replaced by its value, for each of `values`.
+    /// Returns the command with each `{name}` replaced by its value in all its command lines.
     pub fn filled(&self, values: &[(&str, &str)]) -> NodeCommand {
         let verify = |verify: &Verify| Verify { command: verify.command.filled(values), ..verify.clone() };
         NodeCommand {
@@ -218,10 +217,10 @@ impl NodeCommand {
 }
 
 impl Verify {
-    /// What was looked for, in what the command has printed; `None` if it is not there.
-    pub fn find(&self, printed: &str) -> Option<String> {
-        let Some(pointer) = &self.pointer else { return Some(printed.trim_end().to_owned()) };
-        let value: serde_json::Value = serde_json::from_str(printed).ok()?;
+    /// Extracts the value from the command's output; `None` if it is absent.
+    pub fn find(&self, output: &str) -> Option<String> {
+        let Some(pointer) = &self.pointer else { return Some(output.trim_end().to_owned()) };
+        let value: serde_json::Value = serde_json::from_str(output).ok()?;
         value.pointer(pointer).map(ToString::to_string)
     }
 }
@@ -247,15 +246,15 @@ mod tests {
 
     #[test]
     fn a_verification_reads_the_value_at_its_pointer_or_the_whole_output() {
-        let printed = "{\"nodes\":[{\"index\":7}]}\n";
-        for (pointer, printed, found) in [
-            (Some("/nodes/0/index"), printed, Some("7")),
-            (Some("/nodes/1/index"), printed, None),
+        let output = "{\"nodes\":[{\"index\":7}]}\n";
+        for (pointer, output, found) in [
+            (Some("/nodes/0/index"), output, Some("7")),
+            (Some("/nodes/1/index"), output, None),
             (Some("/nodes"), "no JSON", None),
             (None, "7\n", Some("7")),
         ] {
             let verify = Verify { command: CommandLine(Vec::new()), pointer: pointer.map(str::to_owned) };
-            assert_eq!(verify.find(printed).as_deref(), found, "{pointer:?}");
+            assert_eq!(verify.find(output).as_deref(), found, "{pointer:?}");
         }
     }
 }

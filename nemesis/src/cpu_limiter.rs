@@ -1,14 +1,11 @@
-//! Limits the CPU time of a process by signals, as the program `cpulimit` does: it takes no
-//! privilege but that of signalling it.
+//! Limits CPU time with signals, like `cpulimit`. It needs no privilege beyond signalling the processes.
 //!
-//! In every [`PERIOD`] the process is given its share, as time on a processor, all its threads together. It is stopped (SIGSTOP) when it
-//! has used that up, and continued (SIGCONT) when it is given more than it owes: what it used beyond its share, because nobody looks
-//! without a pause, it has less of in the next periods. What it does not use is not kept for later. One that uses less than its share is never
-//! stopped.
+//! Each process has a token bucket of CPU time, summed over its threads and refilled every [`PERIOD`]. It gets SIGSTOP when the
+//! bucket is empty and SIGCONT when the balance is positive again. Overuse between polls is deducted from later periods; unused
+//! time does not accumulate. A process that stays below its share is never stopped.
 //!
-//! It lives as long as the file with its commands, or until it is asked to end by a signal, and leaves the process running when
-//! it ends, unless another fault holds it. It tells what it does in another file: which command it has taken, and how often it
-//! has stopped the process.
+//! The limiter runs until its command file is removed or it receives a termination signal. On exit it resumes the processes,
+//! unless another fault holds them. It reports the last accepted command and the number of stops in a response file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,32 +18,32 @@ use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use crate::files::{answer, take_command};
+use crate::files::{answer, read_command};
 use crate::host::ProcessIdentity;
 use crate::lines::FileError;
 use crate::poll::machine_us;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CpuLimitCommand {
-    /// Higher than that of the command before.
+    /// Sequence number.
     pub serial: u64,
     /// The processes of the node.
     pub processes: Vec<ProcessIdentity>,
     /// The share of a CPU for each of them, in percent.
     pub percent: u32,
-    /// Another fault has stopped it: the limiter must not continue it.
+    /// Whether another fault has stopped the processes. The limiter must not resume them then.
     pub is_held: bool,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct CpuLimitAnswer {
-    /// The command that it has taken.
+    /// Sequence number of the last accepted command.
     pub serial: u64,
     pub percent: u32,
     pub stops: u64,
-    /// What the process has had of a processor since it was started, when it was looked at last.
+    /// Total CPU time of the processes at the last sample.
     pub used_ms: u64,
-    /// When that was, by CLOCK_MONOTONIC.
+    /// Time of that sample, on CLOCK_MONOTONIC.
     pub at_ms: u64,
     pub cpu_limiter: ProcessIdentity,
 }
@@ -61,16 +58,16 @@ impl CpuLimitAnswer {
     }
 }
 
-/// In each such time the process has its share.
+/// Refill period of the allowance.
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// How often it is looked at.
-const NAP: Duration = Duration::from_millis(2);
+/// Interval between samples of CPU time.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The commands are looked at so often, in naps.
-const NAPS_BETWEEN_READS: u64 = 5;
+/// The command file is read once per this many samples.
+const POLLS_PER_READ: u64 = 5;
 
-/// The share of a process: what it may still use, in nanoseconds; below 0 it owes.
+/// CPU time that a process may still use in this period. Negative after overuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Allowance {
     left_ns: i128,
@@ -100,52 +97,52 @@ struct LimitedProcess {
     clock: ClockId,
     used_ns: i128,
     allowance: Allowance,
-    /// By this process; `false` if somebody else holds it.
+    /// Whether the limiter, rather than another fault, has stopped it.
     is_stopped: bool,
 }
 
-/// Keeps a process from running for more than its share until the file with its commands is gone.
+/// Runs the CPU limiter until `command_file` is removed.
 ///
 /// # Errors
-/// The commands make no sense, or the process cannot be signalled. It is left running then as well.
+/// The command file is malformed, or a process cannot be signalled. The processes are resumed in this case too.
 pub fn limit_cpu(command_file: &Path) -> Result<(), FileError> {
-    let is_asked_to_end = Arc::new(AtomicBool::new(false));
+    let terminate = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
-        let registered = signal_hook::flag::register(signal, Arc::clone(&is_asked_to_end));
+        let registered = signal_hook::flag::register(signal, Arc::clone(&terminate));
         registered.map_err(|error| FileError::new(command_file, error))?;
     }
     let mut limited = Vec::new();
-    let done = limit_until_the_end(command_file, &mut limited, &is_asked_to_end);
-    let released = limited.iter_mut().map(LimitedProcess::go_on).fold(Ok(()), Result::and);
+    let done = throttle(command_file, &mut limited, &terminate);
+    let released = limited.iter_mut().map(LimitedProcess::resume).fold(Ok(()), Result::and);
     done.and(released.map_err(|errno| FileError::new(command_file, errno)))
 }
 
-fn limit_until_the_end(
+fn throttle(
     command_file: &Path,
     limited: &mut Vec<LimitedProcess>,
-    is_asked_to_end: &AtomicBool,
+    terminate: &AtomicBool,
 ) -> Result<(), FileError> {
     let cpu_limiter = this_process();
-    let mut taken = CpuLimitAnswer { serial: 0, percent: 0, stops: 0, used_ms: 0, at_ms: 0, cpu_limiter };
+    let mut status = CpuLimitAnswer { serial: 0, percent: 0, stops: 0, used_ms: 0, at_ms: 0, cpu_limiter };
     let mut last: Option<CpuLimitCommand> = None;
     let mut period_ends = now() + PERIOD;
-    for naps in 0_u64.. {
-        if is_asked_to_end.load(Ordering::Relaxed) {
+    for polls in 0_u64.. {
+        if terminate.load(Ordering::Relaxed) {
             break;
         }
-        if naps.is_multiple_of(NAPS_BETWEEN_READS) {
-            let Some(command) = take_command::<CpuLimitCommand>(command_file)? else { return Ok(()) };
+        if polls.is_multiple_of(POLLS_PER_READ) {
+            let Some(command) = read_command::<CpuLimitCommand>(command_file)? else { return Ok(()) };
             if last.as_ref().is_none_or(|last| last.serial != command.serial) {
-                // Whoever holds it has stopped it, and continues it. What it used meanwhile was nobody's business.
+                // While another fault holds the processes, it is responsible for resuming them. Allowances start afresh.
                 let is_stopped = |process| {
                     !command.is_held && limited.iter().any(|old| old.process == process && old.is_stopped)
                 };
                 let limit = |&process| LimitedProcess::new(process, command.percent, is_stopped(process));
                 *limited = command.processes.iter().filter_map(limit).collect();
-                taken = CpuLimitAnswer { serial: command.serial, percent: command.percent, ..taken };
-                taken.measure(limited);
+                status = CpuLimitAnswer { serial: command.serial, percent: command.percent, ..status };
+                status.measure(limited);
                 last = Some(command);
-                answer(command_file, &taken)?;
+                answer(command_file, &status)?;
             }
         }
         let Some(command) = &last else { continue };
@@ -158,12 +155,12 @@ fn limit_until_the_end(
         if !command.is_held {
             let stops = update_all(limited).map_err(|errno| FileError::new(command_file, errno))?;
             if stops > 0 {
-                taken.stops += stops;
-                taken.measure(limited);
-                answer(command_file, &taken)?;
+                status.stops += stops;
+                status.measure(limited);
+                answer(command_file, &status)?;
             }
         }
-        nap();
+        sleep();
     }
     Ok(())
 }
@@ -182,7 +179,7 @@ fn update_all(limited: &mut [LimitedProcess]) -> nix::Result<u64> {
 }
 
 impl LimitedProcess {
-    /// `None` if it is gone.
+    /// Returns `None` if the process has exited.
     fn new(process: ProcessIdentity, percent: u32, is_stopped: bool) -> Option<LimitedProcess> {
         if start_ticks(process.pid)? != process.start_ticks {
             return None;
@@ -199,7 +196,7 @@ impl LimitedProcess {
         Ok(i128::from(used.tv_sec()) * 1_000_000_000 + i128::from(used.tv_nsec()))
     }
 
-    /// Stops it if it has used up its share, and continues it if it has one again; whether it was stopped.
+    /// Stops or resumes the process according to its allowance. Returns whether this call stopped it.
     fn update(&mut self) -> nix::Result<bool> {
         let now_used_ns = self.now_used_ns()?;
         self.allowance.spend(now_used_ns - self.used_ns);
@@ -208,7 +205,7 @@ impl LimitedProcess {
             return Ok(false);
         }
         if self.is_stopped {
-            self.go_on()?;
+            self.resume()?;
             return Ok(false);
         }
         send(self.process, Signal::SIGSTOP)?;
@@ -216,7 +213,7 @@ impl LimitedProcess {
         Ok(true)
     }
 
-    fn go_on(&mut self) -> nix::Result<()> {
+    fn resume(&mut self) -> nix::Result<()> {
         if !std::mem::take(&mut self.is_stopped) {
             return Ok(());
         }
@@ -227,7 +224,7 @@ impl LimitedProcess {
     }
 }
 
-/// Sends a signal to a process of this machine; `ESRCH` if it is gone, though another one may have its number by now.
+/// Signals a local process. Returns `ESRCH` if it has exited, even if its pid has been reused.
 pub(crate) fn send(process: ProcessIdentity, signal: Signal) -> nix::Result<()> {
     if start_ticks(process.pid) != Some(process.start_ticks) {
         return Err(Errno::ESRCH);
@@ -246,14 +243,14 @@ fn start_ticks(pid: i32) -> Option<u64> {
     stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()
 }
 
-#[allow(clippy::disallowed_methods, reason = "keeping others from running is a matter of real time")]
+#[allow(clippy::disallowed_methods, reason = "throttling needs real time")]
 fn now() -> Instant {
     Instant::now()
 }
 
-#[allow(clippy::disallowed_methods, reason = "keeping others from running is a matter of real time")]
-fn nap() {
-    std::thread::sleep(NAP);
+#[allow(clippy::disallowed_methods, reason = "throttling needs real time")]
+fn sleep() {
+    std::thread::sleep(POLL_INTERVAL);
 }
 
 #[cfg(test)]
@@ -262,20 +259,20 @@ mod tests {
 
     #[test]
     fn a_busy_process_gets_exactly_its_share_in_the_long_run() {
-        const NAP_NS: i128 = NAP.as_nanos().cast_signed();
+        const POLL_NS: i128 = POLL_INTERVAL.as_nanos().cast_signed();
         let mut allowance = Allowance { left_ns: Allowance::share_ns(5) };
         let (mut used_ns, periods) = (0, 1_000);
         for _ in 0..periods {
-            for _ in 0..PERIOD.as_nanos() / NAP.as_nanos() {
+            for _ in 0..PERIOD.as_nanos() / POLL_INTERVAL.as_nanos() {
                 if !allowance.is_spent() {
-                    used_ns += NAP_NS;
-                    allowance.spend(NAP_NS);
+                    used_ns += POLL_NS;
+                    allowance.spend(POLL_NS);
                 }
             }
             allowance.renew(5);
         }
         let share_ns = periods * Allowance::share_ns(5);
-        assert!((share_ns..=share_ns + 2 * NAP_NS).contains(&used_ns), "{used_ns} of {share_ns}");
+        assert!((share_ns..=share_ns + 2 * POLL_NS).contains(&used_ns), "{used_ns} of {share_ns}");
     }
 
     #[test]

@@ -1,8 +1,7 @@
-//! What faults did: evidence and failures as data.
+//! Evidence of the effects of faults, and their failures.
 //!
-//! A fault that was applied without an error may still have had no effect: nobody sent a packet over the cut link, the
-//! process to be paused was dead already. So each fault carries what was *seen* of it, per node, and one word on whether
-//! that counts as an effect.
+//! A fault can be applied successfully and still have no effect: no packet crossed the cut link, or the process was already dead.
+//! Each fault therefore carries per-node observations, and a flag that says whether they show an effect.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,133 +12,132 @@ use crate::commands::Failpoint;
 use crate::disk::{DiskKind, Lost};
 use crate::host::{ProcessIdentity, ProcessState};
 
-/// How a process is kept short of something on real nodes.
+/// The mechanism of a resource limit on real nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LimitMechanism {
-    /// A control group of the first version.
+    /// A cgroup v1.
     CgroupV1,
-    /// A control group of the second version.
+    /// A cgroup v2.
     CgroupV2,
-    /// A process that stops it (SIGSTOP) when it has had its share, and continues it when it has another one.
+    /// A helper process that throttles with SIGSTOP and SIGCONT.
     Signals,
     /// A resource limit of the process (`prlimit`).
     Rlimit,
 }
 
-/// How a process is about to be limited, written down before it is.
+/// A planned resource limit. It is journalled before it is applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// Which process.
+    /// The limited process.
     pub process: ProcessIdentity,
-    /// How.
+    /// The mechanism.
     pub by: LimitMechanism,
-    /// The control group that is made for it, the file with the commands of the process that stops it, or the name of the resource limit.
+    /// The path of the new cgroup, the command file of the helper, or the name of the rlimit.
     pub place: String,
-    /// What there was before: the control group that it was in, or its resource limit.
+    /// The value to restore: the original cgroup or rlimit.
     pub back_to: Option<String>,
 }
 
-/// Something seen on a node. Times are in milliseconds or, with clocks, microseconds; offsets of clocks are from the machine's, ahead of it.
+/// An observation on a node. Clock offsets are relative to the machine's clock; positive means ahead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "effect", rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "the names of the fields say what they are")]
+#[allow(missing_docs, reason = "self-explanatory fields")]
 pub enum Effect {
-    /// Rules for a sender's packets were found in place after they were made. No effect by itself: it needs a packet.
+    /// The rules for a sender's packets are in place. Not an effect until a packet matches.
     LinkAffected { from: String },
-    /// The counters of the rules that dropped a sender's packets, when they were removed.
+    /// The counters of the rules that dropped a sender's packets, read at removal.
     PacketsDropped { from: String, packets: u64, bytes: u64 },
-    /// The same of a rule that did something else to them, such as `duplicated`.
+    /// The counter of a rule with another action, such as `duplicated`.
     PacketsChanged { from: String, how: String, packets: u64 },
-    /// Messages that were lost, late, duplicated or reordered, in the simulator.
+    /// Simulated messages were lost, delayed, duplicated or reordered.
     MessagesAffected { messages: u64 },
     /// The process was seen in state `T`.
     ProcessStopped { process: ProcessIdentity },
-    /// The pause of the process has ended. `found`: what it was doing just before; running, if somebody else continued it, and gone, if
-    /// it was killed meanwhile.
+    /// A pause ended. `found` is the process's state just before: running if something else resumed it, gone if it was killed.
     PauseEnded { process: ProcessIdentity, found: ProcessState },
-    /// The process was alive, was sent SIGKILL, and was seen gone.
+    /// The process was alive, was sent SIGKILL, and exited.
     ProcessKilled { process: ProcessIdentity },
     /// The node was up, and lost power.
     PowerLost { process: ProcessIdentity },
-    /// There was no live process to do something to.
+    /// The node had no live process.
     NoProcess,
-    /// The daemon was started again and seen alive.
+    /// The daemon was restarted.
     Restarted { process: ProcessIdentity },
-    /// There was no need to start the daemon again: it was alive.
+    /// The daemon was already running and needed no restart.
     AlreadyRunning { process: ProcessIdentity },
-    /// Another fault goes on to hold the node or its process as it is.
+    /// An overlapping fault still holds the node or process.
     StillHeld,
-    /// The node's clock was changed, in the simulator.
+    /// A simulated clock was changed.
     ClockChanged,
-    /// The node's clock was read when it was changed and a little later, `within_us` by the machine's clock; 0 for a jump.
+    /// The clock's offset at the change and `within_us` later, by the machine's clock. `within_us` is 0 for a jump.
     ClockWrong { from_us: i64, to_us: i64, within_us: u64 },
-    /// Nobody lives who could read the node's clock, or the process is stopped: the change awaits it. Or the machine was too busy for a
-    /// reading that tells a slight drift from none.
+    /// The clock could not be read: the process is dead or stopped, and the change is pending. Or the machine was too busy to
+    /// measure a small drift.
     ClockUnread,
-    /// The node's clock was read twice, and runs as the machine's does again. Its offset stays.
+    /// The clock runs at the normal rate again. Its offset remains.
     ClockRight { offset_us: i64 },
-    /// Another fault goes on to hold the clock's rate.
+    /// An overlapping fault still determines the clock's rate.
     ClockStillWrong { offset_us: i64 },
-    /// The command succeeded. No effect by itself: what it changed is still to be checked. `before`: that, as it was, if it is known;
-    /// `said`: the beginning of what the command printed.
+    /// The command succeeded, and awaits verification. `before` is the earlier state, if known; `said` is the start of the
+    /// command's output.
     CommandAccepted { command: String, before: Option<String>, said: String },
     /// The command failed.
     CommandFailed { command: String, detail: String },
-    /// The command succeeded, and nothing can verify what it changed.
+    /// The command succeeded, and has no verification.
     CommandSucceeded { command: String },
-    /// What the command changes was read before and after it.
+    /// The verified state before and after the command.
     CommandChecked { command: String, before: String, after: String },
-    /// A failpoint of the daemon was set. No effect by itself: it must be reached.
+    /// A failpoint was set. Not an effect until it is hit.
     FailpointSet { failpoint: Failpoint, process: ProcessIdentity },
-    /// Nothing happens there any more; it had happened `struck` times.
+    /// A failpoint was cleared after `struck` hits.
     FailpointCleared { failpoint: Failpoint, struck: u64 },
-    /// The process has ended meanwhile.
+    /// The process exited while the failpoint was set.
     FailpointEnded { failpoint: Failpoint, process: ProcessIdentity },
-    /// What the node is to its cluster was changed, as the cluster says: from `voter 2` to `no member`.
+    /// The cluster reports a change of the node's role, e.g. from `voter 2` to `no member`.
     MemberChanged { before: String, after: String },
-    /// Who leads, before and after leadership was to be transferred.
+    /// The leader before and after a leadership transfer.
     LeadershipMoved { from: String, to: String },
-    /// The members, or the leader, were not changed as was wanted, or it is not known.
+    /// A membership change or leadership transfer did not complete, or its outcome is unknown.
     MembershipPending { detail: String },
-    /// The members were not to be changed, as too few would be left.
+    /// A membership change was skipped, because too few voters would remain.
     MembershipRefused { detail: String },
-    /// How a process is about to be limited. No effect by itself.
+    /// A resource limit is about to be applied. Not an effect.
     LimitPlanned(Limit),
-    /// How many files the process may have open: those that it has, and how many it might before.
+    /// The new and the original limit of open files.
     DescriptorsLimited { process: ProcessIdentity, limit: u64, usual: u64 },
-    /// The process's share of a processor was read after it was given, and what it had had by then: `times` that it was kept from running, time
-    /// of a processor, and the time of that by the machine's clock. No effect by itself: it must want more.
+    /// The CPU limit is in place. The fields are a baseline: the number of stops, the CPU time used, and the machine's clock. Not
+    /// an effect until the process is throttled.
     CpuLimited { process: ProcessIdentity, percent: u32, times: u64, used_ms: u64, at_ms: u64 },
-    /// What the process had of a processor while it was limited, and how often it was kept from running though it wanted to.
+    /// The number of stops and the CPU time used during the limit.
     CpuThrottled { process: ProcessIdentity, times: u64, used_ms: u64, within_ms: u64 },
-    /// The limit of the process's memory was read after it was set: of what it asked for since then, or of all that it has. It had been refused
-    /// more `times` by then. No effect by itself: it must want more.
+    /// The memory limit is in place: on new allocations (cgroup) or on all data (rlimit). `times` is the baseline count of
+    /// refusals. Not an effect until the limit is hit.
     MemoryLimited { process: ProcessIdentity, by: LimitMechanism, limit_kib: u64, times: u64 },
-    /// How often the process was refused memory, or had to wait until some was free.
+    /// How often the process hit its memory limit.
     MemoryRefused { process: ProcessIdentity, times: u64 },
-    /// The process has ended while it was short of memory.
+    /// The process exited under the memory limit.
     MemoryEnded { process: ProcessIdentity },
-    /// Operations of the node's disk that went otherwise than they should.
+    /// Number of disk operations that failed, were delayed or returned corrupted data.
     DiskAffected { operations: u64 },
-    /// What the node's disk had not been asked to sync is gone, or is not, though it might be.
+    /// The unsynced data that a power cut discarded or kept.
     UnsyncedLost {
         #[serde(flatten)]
         lost: Lost,
         disk: DiskKind,
     },
-    /// Bytes of a file on the node's disk have gone wrong. No effect by itself: a program must read them.
+    /// A range of a file was corrupted. Not an effect until it is read.
     DiskCorrupted { file: String, offset: u64, bytes: u64 },
-    /// The process that is the node's disk has died, and what it had mounted was taken away, unless it is a real file system that works on.
+    /// The disk process died. Its FUSE mount was removed; an ext4 mount keeps working.
     DiskGone,
-    /// The fault had been undone at least so long before it was to be.
+    /// The fault was undone at least `earlier_ms` ahead of schedule.
     EndedEarly { by: String, earlier_ms: u64 },
-    /// Anything else, in words that follow the node's name, and whether it counts as an effect.
+    /// Any other observation. `words` completes a sentence that starts with the node's name.
     Other { words: String, is_effect: bool },
 }
 
 impl Effect {
-    /// Whether it shows that the fault took effect on the system under test.
+    /// Returns whether this shows that the fault affected the system under test.
     pub fn shows_effect(&self) -> bool {
         match self {
             Effect::PacketsDropped { packets: times, .. }
@@ -168,9 +166,9 @@ impl Effect {
     }
 }
 
-/// Something seen on a certain node.
+/// An [`Effect`] and the node on which it was observed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the names of the fields say what they are")]
+#[allow(missing_docs, reason = "self-explanatory fields")]
 pub struct Observation {
     pub node: String,
     #[serde(flatten)]
@@ -178,61 +176,64 @@ pub struct Observation {
 }
 
 impl Observation {
-    /// What is told of each one by itself.
-    fn words(&self) -> Option<String> {
+    /// Describes the observation, if it is reported individually.
+    fn describe(&self) -> Option<String> {
         let node = &self.node;
         Some(match &self.effect {
             Effect::MemberChanged { before, after } => format!("{node}: {before}, then {after}"),
             Effect::LeadershipMoved { from, to } if from != to => format!("leadership from {from} to {to}"),
             Effect::CpuThrottled { times, used_ms, within_ms, .. } => {
-                format!("{node}: {used_ms} ms of a CPU in {within_ms} ms, kept from more {times} times")
+                format!("{node}: {used_ms} ms of a CPU in {within_ms} ms, throttled {times} times")
             }
             Effect::MemoryRefused { times: times @ 1.., .. } => {
                 format!("{node}: refused memory {times} times")
             }
-            Effect::MemoryEnded { .. } => format!("{node} ended for want of memory"),
+            Effect::MemoryEnded { .. } => format!("{node} ran out of memory"),
             Effect::FailpointCleared { failpoint, struck: times @ 1.. } => {
                 format!("{node}: {failpoint}, {times} times")
             }
-            Effect::FailpointEnded { failpoint, .. } => format!("{node} ended of {failpoint}"),
+            Effect::FailpointEnded { failpoint, .. } => format!("{node} exited at failpoint {failpoint}"),
             Effect::Other { words, .. } => format!("{node} {words}"),
             _ => return None,
         })
     }
 }
 
-/// What was seen of a fault.
+/// All observations of a fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// It had an effect on at least one node.
+    /// Whether it affected at least one node.
     pub took_effect: bool,
-    /// In the order in which they were made; within one step, by node.
+    /// In chronological order, and by node within a step.
     pub details: Vec<Observation>,
 }
 
 impl Evidence {
-    /// Adds observations; `took_effect` follows from them.
+    /// Adds observations and updates `took_effect`.
     pub fn extend(&mut self, details: impl IntoIterator<Item = Observation>) {
         self.details.extend(details);
         self.took_effect = self.details.iter().any(|observation| observation.effect.shows_effect());
     }
 
     pub(crate) fn on<'e>(&'e self, node: &'e str) -> impl Iterator<Item = &'e Effect> {
-        self.details.iter().filter(move |seen| seen.node == node).map(|seen| &seen.effect)
+        self.details
+            .iter()
+            .filter(move |observation| observation.node == node)
+            .map(|observation| &observation.effect)
     }
 
-    /// How far the nodes' clocks were from their machines' when they were read last, in microseconds, ahead of them.
+    /// Returns the last measured clock offset of each node.
     fn clock_offsets_us(&self) -> BTreeMap<&str, i64> {
-        let offsets = self.details.iter().filter_map(|seen| match seen.effect {
+        let offsets = self.details.iter().filter_map(|observation| match observation.effect {
             Effect::ClockWrong { to_us: offset_us, .. }
             | Effect::ClockRight { offset_us }
-            | Effect::ClockStillWrong { offset_us } => Some((seen.node.as_str(), offset_us)),
+            | Effect::ClockStillWrong { offset_us } => Some((observation.node.as_str(), offset_us)),
             _ => None,
         });
         offsets.collect()
     }
 
-    /// The packets that rules dropped, all links together.
+    /// Returns the number of dropped packets over all links.
     pub fn packets_dropped(&self) -> u64 {
         self.sum(|effect| match effect {
             Effect::PacketsDropped { packets, .. } => *packets,
@@ -241,11 +242,11 @@ impl Evidence {
     }
 
     fn sum(&self, count: fn(&Effect) -> u64) -> u64 {
-        self.details.iter().map(|seen| count(&seen.effect)).fold(0, u64::saturating_add)
+        self.details.iter().map(|observation| count(&observation.effect)).fold(0, u64::saturating_add)
     }
 }
 
-/// What is told of all nodes together: what was done to those of which such a thing was seen.
+/// Effects that are summarized as a verb and a list of nodes.
 const VERBS: [(&str, fn(&Effect) -> bool); 6] = [
     ("no more descriptors for", |effect| matches!(effect, Effect::DescriptorsLimited { .. })),
     ("stopped", |effect| matches!(effect, Effect::ProcessStopped { .. })),
@@ -258,7 +259,7 @@ const VERBS: [(&str, fn(&Effect) -> bool); 6] = [
     }),
 ];
 
-/// What a person wants to know of it: `12 packets dropped`, `stopped n2`, `killed n1 n3`; `no effect seen` without an effect.
+/// A short summary: `12 packets dropped`, `stopped n2`, `killed n1 n3`, or `no effect observation`.
 impl fmt::Display for Evidence {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
@@ -267,17 +268,22 @@ impl fmt::Display for Evidence {
             1 => parts.push("1 packet dropped".to_owned()),
             packets => parts.push(format!("{packets} packets dropped")),
         }
-        parts.extend(self.details.iter().filter_map(Observation::words));
-        for (verb, is_it) in VERBS {
-            let nodes = self.details.iter().filter(|seen| is_it(&seen.effect)).map(|seen| seen.node.as_str());
+        parts.extend(self.details.iter().filter_map(Observation::describe));
+        for (verb, matches) in VERBS {
+            let nodes = self
+                .details
+                .iter()
+                .filter(|observation| matches(&observation.effect))
+                .map(|observation| observation.node.as_str());
             let mut nodes: Vec<&str> = nodes.collect();
             nodes.dedup();
             parts.extend((!nodes.is_empty()).then(|| format!("{verb} {}", nodes.join(" "))));
         }
         let offsets = self.clock_offsets_us();
         parts.extend(offsets.iter().map(|(node, us)| format!("clock of {node} {:+.1} ms", *us as f64 / 1e3)));
-        let is_ext4 =
-            |seen: &Observation| matches!(seen.effect, Effect::UnsyncedLost { disk: DiskKind::Ext4, .. });
+        let is_ext4 = |observation: &Observation| {
+            matches!(observation.effect, Effect::UnsyncedLost { disk: DiskKind::Ext4, .. })
+        };
         let where_lost = if self.details.iter().any(is_ext4) { " by ext4" } else { "" };
         let messages = self.sum(|effect| match effect {
             Effect::MessagesAffected { messages: number }
@@ -295,9 +301,9 @@ impl fmt::Display for Evidence {
         parts.extend((messages > 0).then(|| format!("{messages} messages affected")));
         parts.extend((operations > 0).then(|| format!("{operations} disk operations affected")));
         parts.extend((lost > 0).then(|| format!("{lost} un-synced bytes lost{where_lost}")));
-        parts.extend(self.details.iter().filter_map(|seen| match &seen.effect {
+        parts.extend(self.details.iter().filter_map(|observation| match &observation.effect {
             Effect::EndedEarly { by, earlier_ms } => {
-                Some(format!("ended {:.1} s early on {} by {by}", *earlier_ms as f64 / 1e3, seen.node))
+                Some(format!("ended {:.1} s early on {} by {by}", *earlier_ms as f64 / 1e3, observation.node))
             }
             _ => None,
         }));
@@ -306,10 +312,10 @@ impl fmt::Display for Evidence {
     }
 }
 
-/// What the nemesis was doing when something went wrong.
+/// A step of applying or undoing a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "they are what an injector does")]
+#[allow(missing_docs, reason = "named after the methods of an injector")]
 pub enum Step {
     Prepare,
     Apply,
@@ -330,9 +336,9 @@ impl fmt::Display for Step {
     }
 }
 
-/// What went wrong, and where.
+/// The failure of a step on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the names of the fields say what they are")]
+#[allow(missing_docs, reason = "self-explanatory fields")]
 pub struct NodeFailure {
     pub node: String,
     pub step: Step,
@@ -351,13 +357,13 @@ mod tests {
     use crate::host::ProcessIdentity;
 
     #[test]
-    fn evidence_says_in_words_what_was_seen_and_whether_that_is_an_effect() {
+    fn evidence_is_summarized_and_classified() {
         let process = ProcessIdentity { pid: 7, start_ticks: 99 };
         let dropped =
             |packets| Effect::PacketsDropped { from: "n2".to_owned(), packets, bytes: 84 * packets };
         let clock = |to_us| Effect::ClockWrong { from_us: 7, to_us, within_us: 10 };
         let early = Effect::EndedEarly { by: "somebody".to_owned(), earlier_ms: 4_200 };
-        for (seen, took_effect, words) in [
+        for (observation, took_effect, words) in [
             (vec![], false, "no effect seen"),
             (
                 vec![("n1", Effect::LinkAffected { from: "n2".to_owned() }), ("n1", dropped(0))],
@@ -386,8 +392,9 @@ mod tests {
             ),
         ] {
             let mut evidence = Evidence::default();
-            evidence
-                .extend(seen.into_iter().map(|(node, effect)| Observation { node: node.to_owned(), effect }));
+            evidence.extend(
+                observation.into_iter().map(|(node, effect)| Observation { node: node.to_owned(), effect }),
+            );
             assert_eq!((evidence.took_effect, evidence.to_string().as_str()), (took_effect, words));
         }
     }

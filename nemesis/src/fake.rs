@@ -1,5 +1,5 @@
-//! A host in memory, for tests: a packet filter with the semantics of `iptables-restore --noflush`, one daemon, a record of
-//! what was done, and failures on demand.
+//! An in-memory [`Host`] for tests: a packet filter with the semantics of `iptables-restore --noflush`, one daemon, a call log,
+//! and injectable failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,19 +17,19 @@ use crate::machine_clock::carry_out;
 use crate::machine_clock::fake::FakeMachine;
 use crate::protocol::{ActiveFault, FaultReport};
 
-/// The kinds of faults with these names, separated by commas.
+/// Parses a comma-separated list of fault kinds.
 pub(crate) fn kinds(names: &str) -> Vec<FaultKind> {
     names.split(',').map(|name| name.parse().unwrap()).collect()
 }
 
-/// An active fault of which this was seen on `n1`.
-pub(crate) fn seen_fault(resolved: Fault<Nodes>, effect: Effect) -> ActiveFault {
+/// Returns an active fault with one observation on `n1`.
+pub(crate) fn observed_fault(resolved: Fault<Nodes>, effect: Effect) -> ActiveFault {
     let mut report = FaultReport::default();
     report.evidence.extend([Observation { node: "n1".to_owned(), effect }]);
     ActiveFault { resolved, report }
 }
 
-/// Called with each thing that is about to be done, before it is.
+/// Called before each action of the host.
 type Observer = Box<dyn Fn(&str) + Send + Sync>;
 
 pub(crate) struct FakeHost {
@@ -38,38 +38,36 @@ pub(crate) struct FakeHost {
     state: Mutex<FakeState>,
 }
 
-/// How it is, and how it misbehaves.
 #[derive(Default)]
 pub(crate) struct FakeState {
     daemon: Option<ProcessIdentity>,
     processes: BTreeMap<i32, ProcessState>,
-    /// Per program family (`iptables`, `ip6tables`): the rules of each chain, with the packets they have counted.
+    /// The chains of `iptables` and `ip6tables`, with a packet counter for each rule.
     filters: BTreeMap<String, Chains>,
     done: Vec<String>,
-    /// What fails (by a part of its text), after how many times that it does not, and how many times.
+    /// Injected failures: a substring of the action, the successes before it fails, and the number of failures.
     failures: Vec<(String, u32, u32)>,
     pub ignored_signals: Vec<Signal>,
     pub exits_at_start: bool,
     pub has_unknown_listener: bool,
     files: BTreeMap<PathBuf, Vec<u8>>,
     pub clock: FakeClock,
-    /// What `count up` and `count down` have come to.
+    /// The counter of `count up` and `count down`.
     pub count: u64,
     pub ignores_counting: bool,
     failpoints: BTreeMap<String, FakeFailpoint>,
-    /// The machine's own clock, and where the command that moves it keeps its note.
+    /// The machine's clock, and the directory of its state file.
     machine: Option<(TempDir, FakeMachine)>,
     pub observer: Option<Observer>,
 }
 
-/// What happens at a place in the daemon, and how often it has.
 #[derive(Default)]
 struct FakeFailpoint {
     action: Option<String>,
     struck: u64,
 }
 
-/// The machine's clock, which goes on by [`BETWEEN_COMMANDS_NS`] with each command, and the daemon's.
+/// The machine's and the daemon's clock. Each command advances time by [`BETWEEN_COMMANDS_NS`].
 #[derive(Default)]
 pub(crate) struct FakeClock {
     machine_ns: u64,
@@ -77,7 +75,7 @@ pub(crate) struct FakeClock {
     rate_permille: Option<u64>,
     jumped: BTreeSet<u64>,
     pub ignores_commands: bool,
-    /// The daemon has just begun: the next command is its first, whose jumps are its predecessors'.
+    /// The daemon has just started, and ignores the jumps in its first command.
     pub is_new: bool,
 }
 
@@ -95,7 +93,7 @@ pub(crate) fn fake_host(number: u8) -> Arc<FakeHost> {
     Arc::new(host)
 }
 
-pub(crate) fn fake_host_version_6(number: u16) -> Arc<FakeHost> {
+pub(crate) fn fake_ipv6_host(number: u16) -> Arc<FakeHost> {
     let address = IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, number]);
     Arc::new(FakeHost { name: format!("n{number}"), address, state: Mutex::new(FakeState::default()) })
 }
@@ -119,7 +117,7 @@ pub(crate) fn daemon_spec() -> DaemonSpec {
 
 impl FakeHost {
     pub fn state(&self) -> MutexGuard<'_, FakeState> {
-        // A test that panicked in a witness must not hide its message behind a poisoned lock.
+        // A poisoned lock must not hide the message of a panic in an observer.
         self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
@@ -142,14 +140,14 @@ impl FakeHost {
         state.exits_at_start = false;
     }
 
-    /// How far the daemon's clock is ahead of the machine's, in milliseconds, and its rate in thousandths.
+    /// Returns the daemon's clock offset in milliseconds and its rate in permille.
     pub fn clock(&self) -> (i64, u64) {
         let clock = &self.state().clock;
         let ahead_ns = clock.daemon_ns.cast_signed() - clock.machine_ns.cast_signed();
         (ahead_ns / 1_000_000, clock.rate_permille.unwrap_or(1000))
     }
 
-    /// The rate, in thousandths, at which a daemon is to run its clock that is started now.
+    /// Returns the rate in the clock file, which a newly started daemon would use.
     pub fn requested_rate_permille(&self) -> u64 {
         let state = self.state();
         let command = state.files.get(Path::new(CLOCK_FILE));
@@ -157,12 +155,12 @@ impl FakeHost {
         command.map_or(1000, |command| command["rate_permille"].as_u64().unwrap())
     }
 
-    /// Looks at the machine's own clock, which `move-clock here` moves, or changes how it behaves.
+    /// Gives access to the machine's clock, which `move-clock here` changes.
     pub fn machine<T>(&self, work: impl FnOnce(&mut FakeMachine) -> T) -> T {
         work(&mut machine_of(&mut self.state()).1)
     }
 
-    /// Somebody passes a place in the daemon, which dies if it is to.
+    /// Hits a failpoint. The daemon dies if the action is `exit`.
     pub fn pass(&self, at: &str) {
         let mut state = self.state();
         let Some(failpoint) = state.failpoints.get_mut(at) else { return };
@@ -190,14 +188,14 @@ impl FakeHost {
         self.process_state(daemon).unwrap()
     }
 
-    /// Somebody else's rule at the very front of INPUT.
+    /// Inserts a third-party rule at the front of INPUT.
     pub fn insert_foreign_rule(&self, rule: &str) {
         let mut state = self.state();
         let chains = chains_of(&mut state, "iptables");
         chains.get_mut("INPUT").unwrap().insert(0, (rule.to_owned(), 0));
     }
 
-    /// A packet from `source` arrives; whether it gets through. Counts it on the rule that drops it.
+    /// Delivers a packet from `source` and returns whether it gets through. Updates the counter of a rule that drops it.
     pub fn receives_from(&self, source: IpAddr) -> bool {
         let mut state = self.state();
         let family = if source.is_ipv4() { "iptables" } else { "ip6tables" };
@@ -215,7 +213,7 @@ impl FakeHost {
         true
     }
 
-    /// The filter as `iptables-save` would print it, without the lines that every machine has.
+    /// Returns the lines of `iptables-save`, without the built-in chains.
     pub fn filter_lines(&self) -> Vec<String> {
         let mut state = self.state();
         let mut lines = Vec::new();
@@ -278,7 +276,7 @@ impl Host for FakeHost {
             ("failpoint", words) => {
                 let daemon =
                     state.daemon.filter(|daemon| state.processes[&daemon.pid] == ProcessState::Running);
-                daemon.ok_or_else(|| self.error(&command, "nobody answers"))?;
+                daemon.ok_or_else(|| self.error(&command, "no response"))?;
                 match words {
                     ["set", at, action] => {
                         let set = FakeFailpoint { action: Some((*action).to_owned()), struck: 0 };
@@ -370,7 +368,7 @@ impl Host for FakeHost {
     }
 }
 
-/// A running daemon takes the command in its clock file and answers it.
+/// If the daemon is running, executes the command in its clock file and writes the response.
 fn apply_clock_command(state: &mut FakeState) {
     let runs = state.daemon.is_some_and(|daemon| state.processes[&daemon.pid] == ProcessState::Running);
     let clock = &mut state.clock;
@@ -422,7 +420,7 @@ fn render(chains: &Chains) -> String {
     text + "COMMIT\n"
 }
 
-/// As `iptables-restore --noflush`: declaring a chain that exists empties it; any mistake and nothing is changed.
+/// Mimics `iptables-restore --noflush`: declaring an existing chain flushes it. The caller discards the changes on error.
 fn restore(chains: &mut Chains, script: &str) -> Result<(), String> {
     let body = script.strip_prefix("*filter\n").and_then(|rest| rest.strip_suffix("COMMIT\n"));
     for line in body.ok_or("no table")?.lines() {
@@ -454,7 +452,7 @@ fn restore(chains: &mut Chains, script: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// `-s 10.0.0.1 …` → `-s 10.0.0.1/32 …`, as it is printed.
+/// Adds the prefix length as iptables prints it: `-s 10.0.0.1` becomes `-s 10.0.0.1/32`.
 fn with_mask(rule: &str) -> String {
     let words = rule.split(' ').map(|word| match word.parse::<IpAddr>() {
         Ok(IpAddr::V4(address)) => format!("{address}/32"),

@@ -1,6 +1,6 @@
-//! [`Host`]: what a fault, and the set-up of a database, need of a machine. Testbeds implement it.
+//! [`Host`]: the operations that faults and node set-up need from a machine. Testbeds implement it.
 //!
-//! Blocking on purpose: the nemesis is a small process of its own that must work when an asynchronous runtime would not.
+//! It is blocking on purpose: the nemesis is a small separate process that must work even when an async runtime would not.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -12,14 +12,14 @@ use thiserror::Error;
 use crate::commands::Commands;
 use crate::faketime::ClockMeans;
 
-/// Where the kernel has files about the network of the thread that reads them.
+/// The `/proc` directory that describes the network namespace of the reading thread.
 pub const NETWORK_FILES: &str = "/proc/thread-self/net";
 
-/// What went wrong on a host.
+/// An operation on a host failed.
 #[derive(Debug, Error)]
-#[allow(missing_docs, reason = "the messages say what the fields are")]
+#[allow(missing_docs, reason = "the error messages document the fields")]
 pub enum HostError {
-    /// A command could not be started or ended with an error. `detail`: exit status and standard error.
+    /// A command could not be started or failed. `detail` has its exit status and standard error.
     #[error("{host}: `{command}` failed: {detail}")]
     Command { host: String, command: String, detail: String },
     #[error("{host}: {path}: {source}")]
@@ -28,16 +28,16 @@ pub enum HostError {
     Process { host: String, pid: i32, detail: String },
 }
 
-/// A process, told apart from a later one with the same number.
+/// Identifies a process despite pid reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ProcessIdentity {
-    /// Its number on the host.
+    /// The pid on the host.
     pub pid: i32,
-    /// Field 22 of `/proc/PID/stat`: when it started, in clock ticks since boot.
+    /// Start time in clock ticks since boot: field 22 of `/proc/PID/stat`.
     pub start_ticks: u64,
 }
 
-/// What a process is doing.
+/// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProcessState {
@@ -45,14 +45,14 @@ pub enum ProcessState {
     Running,
     /// Stopped by a signal (`T`).
     Stopped,
-    /// Not there, or a zombie of which no thread is left, or another process has its number.
+    /// Exited: missing, a zombie without live threads, or its pid has been reused.
     Gone,
 }
 
-/// The signals that faults need.
+/// The signals that faults send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "they are those of the system")]
+#[allow(missing_docs, reason = "named after the POSIX signals")]
 pub enum Signal {
     Stop,
     Continue,
@@ -60,34 +60,34 @@ pub enum Signal {
     Terminate,
 }
 
-/// How the daemon under test is started on a node. Data, so that the nemesis can restart what it killed.
+/// How to start a node's daemon. It is plain data, so that the nemesis can restart what it has killed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DaemonSpec {
     /// The program.
     pub program: PathBuf,
     /// Its arguments.
     pub args: Vec<String>,
-    /// Additions to its environment.
+    /// Additional environment variables.
     pub env: Vec<(String, String)>,
     /// Its working directory, created if missing.
     pub directory: PathBuf,
-    /// Where its standard output and error are appended.
+    /// The file to which its standard output and error are appended.
     pub log_file: PathBuf,
     /// The TCP port on which it serves clients, if known. Kills and pauses are verified against it.
     pub port: Option<u16>,
-    /// By what its clock can be made to run wrong, if by anything: what clock faults need.
+    /// How its clock is controlled. Required for clock faults.
     pub clock: Option<ClockMeans>,
-    /// Where it keeps what it must not lose, if that is known: what restarts on other data need.
+    /// The directory of its persistent state. Required for restart faults.
     pub data_directory: Option<PathBuf>,
-    /// How it is given commands, if it takes any: what application and membership faults need.
+    /// Its administrative commands. Required for application and membership faults.
     pub commands: Option<Commands>,
-    /// Where the disk under its directory takes commands from, if one is mounted there ([`crate::start_disk`]): what disk faults
-    /// and power cuts need.
+    /// The command file of the disk mounted over its directory ([`crate::start_disk`]). Required for disk faults and power cuts.
     pub disk_file: Option<PathBuf>,
 }
 
 impl DaemonSpec {
-    /// The additions to its environment, with those for its clock. Call [`Libfaketime::prepare`](crate::Libfaketime::prepare) before the start.
+    /// Returns the additional environment variables, including those for its clock. Call
+    /// [`Libfaketime::prepare`](crate::Libfaketime::prepare) before starting it.
     pub fn environment(&self) -> Vec<(String, String)> {
         let mut environment = self.env.clone();
         let Some(ClockMeans::Libfaketime(means)) = &self.clock else { return environment };
@@ -104,30 +104,29 @@ impl DaemonSpec {
 
 /// A machine on which one node of the system under test runs.
 pub trait Host: Send + Sync {
-    /// The node's name, `n1`.
+    /// Returns the node's name, e.g. `n1`.
     fn name(&self) -> &str;
 
-    /// The address under which the other nodes and the clients reach it.
+    /// Returns the address at which peers and clients reach the node.
     fn address(&self) -> IpAddr;
 
-    /// Runs a command to its end, in the node's network, and gives its standard output; an exit status other than 0 is an error.
+    /// Runs a command in the node's network and returns its standard output. A nonzero exit status is an error.
     fn run(&self, program: &str, args: &[&str]) -> Result<String, HostError>;
 
-    /// The same for a command that may take longer than others do: `within`, where there is a limit at all.
+    /// Like [`Host::run`], with an explicit timeout. Hosts without timeouts ignore it.
     fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
         let _ = within;
         self.run(program, args)
     }
 
-    /// Starts the daemon, detached from the caller's terminal and signals, and remembers who it is; an error if one that
-    /// this host started is still alive.
+    /// Starts the daemon, detached from the caller's terminal and signals, and records its identity. Fails if the previous daemon
+    /// is still alive.
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError>;
 
-    /// The daemon that was started last, by this process or by another one that shares the host: read from the host, not
-    /// from memory. `None` if there never was one.
+    /// Returns the most recently started daemon, if any. It is read from the host, because several processes share it.
     fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError>;
 
-    /// What a process is doing now.
+    /// Returns the current state of a process.
     fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError>;
 
     /// Returns the live processes of the node besides `daemon`, whatever their parent. Labrys's own helpers are not included.
@@ -144,14 +143,14 @@ pub trait Host: Send + Sync {
     /// signals a process that has reused its pid.
     fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError>;
 
-    /// Notes, on a host that keeps notes of what its daemon may end of, that somebody else on it is about to send a signal.
+    /// Records that another process is about to signal the daemon, so that its exit counts as expected.
     fn announce_signal(&self, _process: ProcessIdentity, _signal: Signal) -> Result<(), HostError> {
         Ok(())
     }
 
-    /// Reads a file of the host. Those below [`NETWORK_FILES`] are about the node's network.
+    /// Reads a file. Paths below [`NETWORK_FILES`] refer to the node's network.
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError>;
 
-    /// Writes a file of the host, creating its directory. Of a small file, readers get the old content or the new one, never a part.
+    /// Writes a file, creating its directory. Small files are replaced atomically.
     fn write_file(&self, path: &Path, content: &[u8]) -> Result<(), HostError>;
 }

@@ -1,15 +1,14 @@
-//! The journal: what may be applied, written before it is.
+//! The journal: a write-ahead log of the faults that may be active.
 //!
-//! JSON Lines. The first entry says whose journal it is; then, per fault, *intent* (before anything is done), *applied*
-//! (with the evidence, which names the processes that were stopped) and *undone*. Each entry has reached the disk when
-//! [`Journal::append`] returns. A fault is outstanding from its intent to its undoing, whatever happened in between. The
-//! journal alone, with hosts, suffices to undo everything ([`crate::heal`]).
+//! The format is JSON Lines. The first entry identifies the run. Each fault then has an *intent* (before anything is changed),
+//! *applied* (with the evidence, which identifies the affected processes) and *undone*. An entry is durable when
+//! [`Journal::append`] returns. A fault is outstanding from its intent until it is undone. The journal and the hosts suffice to
+//! undo everything ([`crate::heal`]).
 //!
-//! The writer died while writing: the last line has no newline and counts for nothing, and is cut off before the next
-//! entry. That is safe, as nothing is done before the entry is whole. Any other malformed line is an error: what it
-//! hides may be outstanding.
+//! A last line without a newline is a torn write: it is ignored, and truncated before the next append. That is safe, because
+//! nothing is changed before its entry is complete. Any other malformed line is an error, since it may hide an outstanding fault.
 //!
-//! Whoever has a journal open holds an exclusive lock on it (`flock`), which the kernel takes away with the process.
+//! A writer holds an exclusive `flock`, which the kernel releases when the process dies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,18 +24,18 @@ use thiserror::Error;
 use crate::evidence::Evidence;
 use crate::faults::{Fault, Nodes};
 use crate::host::DaemonSpec;
-use crate::lines::{self, FileError, written_as_text};
+use crate::lines::{self, FileError, serde_as_string};
 use crate::protocol::{ActiveFault, FaultReport};
 
-/// What tells the traces of one run from those of another: 1 to 20 letters, digits, `-` or `_`.
+/// Identifies a run's rules, files and cgroups: 1 to 20 letters, digits, `-` or `_`.
 ///
 /// It is part of the name of an iptables chain, which has at most 28 characters.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RunTag(String);
 
-written_as_text!(RunTag);
+serde_as_string!(RunTag);
 
-/// A run tag that cannot be one.
+/// An invalid run tag.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{0}` is not a run tag: 1 to 20 ASCII letters, digits, - or _")]
 pub struct BadRunTag(pub String);
@@ -59,40 +58,40 @@ impl fmt::Display for RunTag {
     }
 }
 
-/// Whose journal it is.
+/// Identifies the run that owns a journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunIdentity {
-    /// The tag of everything that the run makes on hosts.
+    /// The tag of everything that the run creates on hosts.
     pub run_tag: RunTag,
-    /// Whatever the harness needs to reach the hosts again. Opaque here.
+    /// The testbed's configuration, with which the harness can reach the hosts again. Opaque to this crate.
     pub testbed: serde_json::Value,
 }
 
 /// A line of the journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "entry", rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "the variants say what the fields are")]
+#[allow(missing_docs, reason = "documented at the variants")]
 pub enum Entry {
-    /// The first one.
+    /// The first entry.
     Run(RunIdentity),
-    /// How daemons are started from now on, by node; nodes that are not named keep theirs.
+    /// New daemon specifications, by node. Other nodes keep theirs.
     Daemons { daemons: BTreeMap<String, DaemonSpec> },
     /// The fault is about to be applied. Its id is unique in the run.
     Intent { fault_id: u64, resolved: Fault<Nodes> },
-    /// The fault has been applied, wholly or in part, or is about to be and this is what it will be done to. The last one counts.
+    /// The fault's evidence so far, written after the prepare step and after applying it. The last entry wins.
     Applied { fault_id: u64, evidence: Evidence },
     /// The fault has been undone, and that has been verified.
     Undone { fault_id: u64 },
 }
 
-/// What a journal says.
+/// The state that results from replaying a journal.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JournalState {
-    /// Whose it is; `None` only if nothing was ever written.
+    /// The owning run; `None` only for an empty journal.
     pub run: Option<RunIdentity>,
-    /// How daemons are started.
+    /// The daemon specifications, by node.
     pub daemons: BTreeMap<String, DaemonSpec>,
-    /// What may still be there, by id. Nothing was seen of a fault if the nemesis died before it could say.
+    /// The faults that may still be active, by id. The evidence is empty if the nemesis died before recording it.
     pub outstanding: BTreeMap<u64, ActiveFault>,
     /// The ids of the faults that are known to be gone.
     pub undone: Vec<u64>,
@@ -100,11 +99,11 @@ pub struct JournalState {
 
 /// A journal could not be used.
 #[derive(Debug, Error)]
-#[allow(missing_docs, reason = "the messages say what the fields are")]
+#[allow(missing_docs, reason = "the error messages document the fields")]
 pub enum JournalError {
     #[error("{path}: {source}")]
     File { path: PathBuf, source: std::io::Error },
-    /// Another process has it open, and will undo what is in it.
+    /// Another process holds the lock, and will undo its faults.
     #[error("{path}: in use by another process (a nemesis that is still alive undoes its faults itself)")]
     InUse { path: PathBuf },
     #[error(transparent)]
@@ -116,15 +115,15 @@ pub enum JournalError {
 pub struct Journal {
     path: PathBuf,
     file: File,
-    /// Where the whole lines end: a failed write is cut off there before the next.
+    /// End of the last complete line. A failed write is truncated there before the next one.
     end_bytes: u64,
 }
 
 impl Journal {
-    /// Opens the journal of a run, creating it if there is none, and says what an earlier process left in it.
+    /// Opens or creates a run's journal, and returns the state that an earlier process left in it.
     ///
     /// # Errors
-    /// The file cannot be used, is in use, is damaged, or is that of another run.
+    /// The file is inaccessible, locked, corrupt, or belongs to another run.
     pub fn open(
         path: &Path,
         run_tag: &RunTag,
@@ -147,10 +146,10 @@ impl Journal {
         Ok((journal, state))
     }
 
-    /// Opens the journal of whatever run it is of.
+    /// Opens an existing journal of any run.
     ///
     /// # Errors
-    /// The file is missing or cannot be used, is in use, or is damaged.
+    /// The file is missing, inaccessible, locked or corrupt.
     pub fn open_existing(path: &Path) -> Result<(Journal, JournalState), JournalError> {
         Journal::open_file(path, false)
     }
@@ -168,10 +167,10 @@ impl Journal {
         Ok((Journal { path: path.to_owned(), file, end_bytes: lines::whole_bytes(&content) as u64 }, state))
     }
 
-    /// Writes an entry. It is on the disk when this returns.
+    /// Appends an entry and syncs it.
     ///
     /// # Errors
-    /// The file cannot be written; the entry does not count then, even if parts of it are there.
+    /// The write failed. The entry does not count then, even if part of it was written.
     pub fn append(&mut self, entry: &Entry) -> Result<(), JournalError> {
         let write = |journal: &mut Journal| -> std::io::Result<u64> {
             let line = lines::render(&rewritten(entry, secrets::conceal)?)?;
@@ -186,7 +185,7 @@ impl Journal {
         Ok(())
     }
 
-    /// From now on entries go to this file.
+    /// Redirects later entries to `file`.
     #[cfg(test)]
     pub(crate) fn replace_file_for_test(&mut self, file: File) {
         self.file = file;
@@ -198,16 +197,16 @@ impl Journal {
 }
 
 impl Drop for Journal {
-    /// Closing the file is not enough: a child that another thread starts shares the lock until it executes its program.
+    /// Closing is not enough: a child forked by another thread shares the lock until it calls exec.
     fn drop(&mut self) {
         let _ = self.file.unlock();
     }
 }
 
-/// Reads a journal without opening it for writing; its nemesis may be alive.
+/// Reads a journal without locking it, so its nemesis may be alive.
 ///
 /// # Errors
-/// The file cannot be read or is damaged.
+/// The file is unreadable or corrupt.
 pub fn read_journal(path: &Path) -> Result<JournalState, JournalError> {
     let content =
         std::fs::read(path).map_err(|source| JournalError::File { path: path.to_owned(), source })?;
@@ -256,7 +255,7 @@ fn parse(path: &Path, content: &[u8]) -> Result<JournalState, JournalError> {
     Ok(state)
 }
 
-/// A new file survives a crash of the machine only once its directory has been synced, too.
+/// A new file is durable only once its directory has been synced.
 fn sync_directory_of(path: &Path) -> std::io::Result<()> {
     let directory =
         path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -304,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_that_was_cut_at_any_byte_says_no_less_than_its_whole_lines_and_can_be_continued() {
+    fn a_journal_truncated_at_any_byte_keeps_its_complete_lines_and_can_be_continued() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("journal.jsonl");
         let (mut journal, _) = open(&path);
@@ -317,7 +316,7 @@ mod tests {
             let whole_lines = whole[..length].iter().filter(|byte| **byte == b'\n').count();
             let (mut journal, state) = open(&path);
             assert_eq!(state.outstanding.len(), whole_lines.saturating_sub(1), "{length}");
-            // Shorter than what was torn, of which nothing may remain behind it.
+            // This entry is shorter than the torn one, none of which may remain.
             journal.append(&Entry::Undone { fault_id: 9 }).unwrap();
             drop(journal);
             assert_eq!(read_journal(&path).unwrap().undone, [9], "{length}");

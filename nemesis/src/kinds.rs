@@ -1,8 +1,8 @@
-//! The fault kinds that a user can name (`--nemesis partition,pause,kill:leader`): what happens is a [`Row`] in the file of its family
-//! ([`crate::faults`]), to whom it happens is composed with it.
+//! The fault kinds that users select by name (`--nemesis partition,pause,kill:leader`). A kind is a [`KindSpec`] in its family's
+//! module ([`crate::faults`]), combined with an optional target.
 //!
-//! A generator is pure: random stream and cluster size in, a fault with symbolic targets out. Adding a kind is adding a
-//! row. What this is not: when the faults happen ([`crate::plan`]) or whom they hit ([`crate::resolve`]).
+//! A kind's generator is pure: it maps a random stream and a cluster size to faults with symbolic targets. [`crate::plan`]
+//! decides when they happen, and [`crate::resolve`] which nodes they hit.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,63 +11,63 @@ use labrys_seed::{Rng, Seed};
 use rand::seq::IndexedRandom;
 
 use crate::faults::{Family, Fault};
-use crate::lines::written_as_text;
-use crate::sequences::{Part, Window};
+use crate::lines::serde_as_string;
+use crate::sequences::{SequenceStep, Window};
 use crate::target::Target;
 
-/// What happens. The target stands behind a colon on the command line, and in no row.
-pub(crate) struct Row {
+/// The definition of a fault kind, without a target.
+pub(crate) struct KindSpec {
     pub name: &'static str,
     summary: &'static str,
-    /// The label of its random stream. That is the first name that it had: with another label every seed would plan other faults.
+    /// Label of its random stream: the kind's original name. Changing it would change the plan of every seed.
     stream: &'static str,
     pub generate: Generate,
 }
 
 pub(crate) enum Generate {
-    /// One fault, which lasts as long as its window; `None`: there is no such fault in a cluster of this size.
-    One(fn(&mut Rng, &Aim<'_>) -> Option<Fault>),
-    /// Several faults at times of their own.
-    Sequence(fn(&mut Rng, Window) -> Vec<Part>),
+    /// Generates one fault for the whole window; `None` if the cluster is too small.
+    One(fn(&mut Rng, &TargetChooser<'_>) -> Option<Fault>),
+    /// Generates several faults with their own times.
+    Sequence(fn(&mut Rng, Window) -> Vec<SequenceStep>),
 }
 
-impl Row {
+impl KindSpec {
     pub const fn new(
         name: &'static str,
         summary: &'static str,
-        generate: fn(&mut Rng, &Aim<'_>) -> Option<Fault>,
-    ) -> Row {
-        Row { name, summary, stream: name, generate: Generate::One(generate) }
+        generate: fn(&mut Rng, &TargetChooser<'_>) -> Option<Fault>,
+    ) -> KindSpec {
+        KindSpec { name, summary, stream: name, generate: Generate::One(generate) }
     }
 
     pub const fn sequence(
         name: &'static str,
         summary: &'static str,
-        generate: fn(&mut Rng, Window) -> Vec<Part>,
-    ) -> Row {
-        Row { name, summary, stream: name, generate: Generate::Sequence(generate) }
+        generate: fn(&mut Rng, Window) -> Vec<SequenceStep>,
+    ) -> KindSpec {
+        KindSpec { name, summary, stream: name, generate: Generate::Sequence(generate) }
     }
 
-    pub const fn streaming(self, stream: &'static str) -> Row {
-        Row { stream, ..self }
+    pub const fn with_stream(self, stream: &'static str) -> KindSpec {
+        KindSpec { stream, ..self }
     }
 }
 
-static NONE: Row = Row::new("none", "no faults", |_, _| None);
+static NONE: KindSpec = KindSpec::new("none", "no faults", |_, _| None);
 
-/// All of them, in the order in which help texts list them.
-pub(crate) fn rows() -> impl Iterator<Item = &'static Row> {
+/// Returns all kinds, in the order of the help text.
+pub(crate) fn rows() -> impl Iterator<Item = &'static KindSpec> {
     [&NONE].into_iter().chain(Family::ALL.into_iter().flat_map(Family::kinds))
 }
 
-pub(crate) struct Aim<'a> {
+pub(crate) struct TargetChooser<'a> {
     pub nodes: usize,
-    /// The target that the user has chosen.
+    /// The user's target, if any.
     pub target: Option<&'a Target>,
 }
 
-impl Aim<'_> {
-    /// The user's target, or any that differs from the others in a cluster of this size.
+impl TargetChooser<'_> {
+    /// Returns the user's target, or a random one among those that are distinct for this cluster size.
     pub fn any(&self, rng: &mut Rng) -> Option<Target> {
         use Target::{All, Followers, Leader, Majority, Minority, One};
         let targets: &[Target] = match self.nodes {
@@ -83,25 +83,25 @@ impl Aim<'_> {
         }
     }
 
-    /// The user's target, or this one.
+    /// Returns the user's target, or `usual`.
     pub fn or(&self, usual: Target) -> Target {
         self.target.cloned().unwrap_or(usual)
     }
 
-    /// The user's target, or a minority, where there is one: a correct store may stop a node that has such a fault, and needs the others.
+    /// Returns the user's target, or a minority. For faults under which a correct store may stop a node.
     pub fn few(&self) -> Target {
         self.or(if self.nodes < 3 { Target::One } else { Target::Minority })
     }
 }
 
-/// A kind of fault as a user names it: what happens and, behind a colon, to whom. `kill` applies to any nodes, `kill:leader` to the leader.
+/// A fault kind with an optional target: `kill` hits random nodes, `kill:leader` the leader.
 #[derive(Clone)]
 pub struct FaultKind {
-    row: &'static Row,
+    row: &'static KindSpec,
     target: Option<Target>,
 }
 
-written_as_text!(FaultKind);
+serde_as_string!(FaultKind);
 
 impl PartialEq for FaultKind {
     fn eq(&self, other: &FaultKind) -> bool {
@@ -112,27 +112,27 @@ impl PartialEq for FaultKind {
 impl Eq for FaultKind {}
 
 impl FaultKind {
-    /// Every kind without a target, in the order in which help texts list them.
+    /// Returns every kind without a target, in the order of the help text.
     pub fn all() -> impl Iterator<Item = FaultKind> {
         rows().map(|row| FaultKind { row, target: None })
     }
 
-    /// What happens: the name without a target.
+    /// Returns the name without the target.
     pub fn what(&self) -> &'static str {
         self.row.name
     }
 
-    /// The target that the user has chosen.
+    /// Returns the user's target, if any.
     pub fn target(&self) -> Option<&Target> {
         self.target.as_ref()
     }
 
-    /// What it does, in a few words, for help texts.
+    /// Returns a short description for help texts.
     pub fn summary(&self) -> &'static str {
         self.row.summary
     }
 
-    /// The label of its random stream: the name that it had when kinds were not yet composed.
+    /// Returns the label of its random stream. Labels must stay stable, or seeds would plan other faults.
     pub(crate) fn stream(&self) -> String {
         match &self.target {
             None => self.row.stream.to_owned(),
@@ -141,52 +141,50 @@ impl FaultKind {
         }
     }
 
-    /// Which family its faults are of, or the main ones of a sequence; `None`: `none` has none.
+    /// Returns the family of its faults, or of the main faults of a sequence; `None` for `none`.
     pub fn family(&self) -> Option<Family> {
         Family::ALL.into_iter().find(|family| self.what().starts_with(family.name()))
     }
 
-    /// Whether a window of it has several faults.
+    /// Returns whether it generates several faults per window.
     pub(crate) fn is_sequence(&self) -> bool {
         matches!(self.row.generate, Generate::Sequence(_))
     }
 
-    /// Whether the simulator cannot have it.
+    /// Returns whether the simulator does not support it.
     pub fn needs_real_nodes(&self) -> bool {
         self.what() == "disk-read-errors" || self.family().is_some_and(Family::needs_real_nodes)
     }
 
-    /// Whether it cuts links between clients and nodes, which needs a network that the clients share with nobody else.
+    /// Returns whether it cuts client links, which requires a network namespace of the clients' own.
     pub fn is_of_clients(&self) -> bool {
         self.what().starts_with("partition-client-")
     }
 
-    /// Whether agents, each of which acts on its own node alone, can carry it out.
+    /// Returns whether agents, each acting only on its own node, can apply it.
     pub fn is_for_agents(&self) -> bool {
         !self.is_of_clients() && self.family() != Some(Family::Membership)
     }
 
-    /// Whether the clocks of machines, which run at nearly the rate that they should whatever is done, can do it; true of what is none of
-    /// clocks.
+    /// Returns `false` for the kinds that need more drift than a machine's clock supports.
     pub fn is_for_machine_clocks(&self) -> bool {
         !["clock-skew", "clock-strobe", "clock-partitioned"].contains(&self.what())
     }
 
-    /// What this kind does in a window: one fault that lasts as long, or a sequence of faults. Empty if there can be none (`none`
-    /// itself; a partition of a single node; the followers of a single node).
-    pub fn generate(&self, rng: &mut Rng, window: Window) -> Vec<Part> {
+    /// Generates the faults of one window. Empty for `none`, and if the cluster is too small.
+    pub fn generate(&self, rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
         match self.row.generate {
             _ if window.node_count == 0 => Vec::new(),
             Generate::One(generate) => {
-                let aim = Aim { nodes: window.node_count, target: self.target.as_ref() };
-                let part = |fault| Part { offset_ms: 0, duration_ms: window.duration_ms, fault };
+                let aim = TargetChooser { nodes: window.node_count, target: self.target.as_ref() };
+                let part = |fault| SequenceStep { offset_ms: 0, duration_ms: window.duration_ms, fault };
                 generate(rng, &aim).map(part).into_iter().collect()
             }
             Generate::Sequence(generate) => generate(rng, window),
         }
     }
 
-    /// Whether its faults apply to the target that the user has chosen, and not to others that it chooses itself.
+    /// Returns whether its faults use the user's target rather than choosing their own.
     fn takes_target(&self) -> bool {
         let parts = self.generate(&mut Seed(0).rng(), Window { node_count: 5, duration_ms: 1_000 });
         !self.is_sequence() && matches!(&parts[..], [part] if part.fault.target() == self.target.as_ref())
@@ -247,12 +245,12 @@ mod tests {
             let windows: Vec<_> = (0..30).map(|_| kind.generate(&mut rng, window(5))).collect();
             let is_empty = windows.iter().any(Vec::is_empty);
             assert_eq!(is_empty, kind.what() == "none", "five nodes have every fault, but {kind}");
-            // Whoever supports the family of a kind supports these, too.
+            // A testbed that supports a kind's family supports these too.
             let supporting = match kind.what() {
                 "pause-partitioned" | "clock-partitioned" => vec![Family::Partition],
                 "membership-partitioned" => vec![Family::Partition, Family::Kill],
                 "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => vec![Family::Disk],
-                // The exception: defaults ask for both families.
+                // The exception: defaults must request both families.
                 "disk-error-power-cut" => vec![Family::PowerCut],
                 _ => Vec::new(),
             };
@@ -266,7 +264,7 @@ mod tests {
     fn the_page_about_faults_has_every_kind() {
         let page = include_str!("../../docs/faults.md");
         for kind in FaultKind::all().skip(1) {
-            // Behind the first one of a family, others may stand without its name.
+            // After a family's first kind, the others may be listed by suffix only.
             let rest = kind.family().and_then(|family| kind.what().strip_prefix(family.name()));
             let has = |name: &str| !name.is_empty() && page.contains(&format!("`{name}`"));
             assert!(has(kind.what()) || rest.is_some_and(has), "docs/faults.md has no `{}`", kind.what());
@@ -333,8 +331,7 @@ mod tests {
     fn a_single_node_is_never_partitioned_and_no_nodes_have_no_faults() {
         let mut rng = Seed(3).rng();
         for kind in FaultKind::all() {
-            let cuts_nodes =
-                |part: &Part| matches!(&part.fault, Fault::Partition(cut) if !cut.shape.is_of_clients());
+            let cuts_nodes = |part: &SequenceStep| matches!(&part.fault, Fault::Partition(cut) if !cut.shape.is_of_clients());
             assert!(!kind.generate(&mut rng, window(1)).iter().any(cuts_nodes), "{kind}");
             assert_eq!(kind.generate(&mut rng, window(0)), []);
         }

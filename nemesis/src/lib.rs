@@ -1,16 +1,19 @@
-//! Faults as data, plans that choose them from a seed, injectors that apply and undo them, and the process that undoes
-//! them when everything else has died.
+//! Fault injection: fault types, a seeded planner, injectors, and the nemesis process, which undoes all faults even if the
+//! harness dies.
 //!
-//! A [`Fault`] names its targets symbolically ("the leader"). It is *resolved* to nodes and links at the moment it is
-//! applied, journalled, applied, verified to have taken effect, and later undone and verified to be gone.
+//! The life of a fault:
 //!
-//! The map, in the order in which a fault passes through it:
-//! [`FaultKind`] (what a user can name) → [`plan`] (when) → [`resolve`] (whom) → [`NemesisClient`] in the harness → a connection →
-//! [`serve`] in the nemesis process → [`Engine`] (journal first, then the host) → the injectors, over [`Host`] → [`Evidence`],
-//! back over the connection → [`InjectedFault`] in `schedule.jsonl`. [`heal`] does the engine's undoing from the journal alone.
+//! 1. The user selects a [`FaultKind`].
+//! 2. [`plan`] schedules [`Fault`]s with symbolic targets such as "the leader".
+//! 3. [`resolve`] maps a target to nodes and links when the fault starts.
+//! 4. [`NemesisClient`] sends it from the harness to [`serve`] in the nemesis process.
+//! 5. [`Engine`] journals it, applies it through an injector and a [`Host`], and verifies it. Later it undoes and verifies it.
+//! 6. The [`Evidence`] returns to the harness, which records an [`InjectedFault`] in `schedule.jsonl`.
 //!
-//! Invariants: nothing is done to a host before its intent is on the disk; a fault leaves the journal only after its
-//! undoing was verified on every node; the planner, the resolver and the formats are pure (`clippy.toml`).
+//! [`heal`] undoes faults from the journal alone.
+//!
+//! Invariants: no host is changed before the intent is durable. A fault stays outstanding until its undo has been verified on
+//! every node. The planner, the resolver and the formats are pure (`clippy.toml`).
 
 mod client;
 mod commands;

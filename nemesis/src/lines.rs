@@ -1,4 +1,4 @@
-//! How things are written in files. JSON Lines survive the death of their writer: a line counts once its newline is there.
+//! Helpers for crash-safe JSON Lines: a line counts only once its newline is written.
 
 use std::path::Path;
 
@@ -6,47 +6,48 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-/// A file cannot be used, or does not say what it should.
+/// A file is inaccessible or malformed.
 #[derive(Debug, Error)]
-#[error("{place}: {detail}")]
+#[error("{location}: {detail}")]
 pub struct FileError {
-    /// The file, perhaps with the number of a line.
-    place: String,
+    /// The path, and perhaps a line number.
+    location: String,
     detail: String,
 }
 
 impl FileError {
     pub(crate) fn new(path: &Path, detail: impl ToString) -> FileError {
-        FileError { place: path.display().to_string(), detail: detail.to_string() }
+        FileError { location: path.display().to_string(), detail: detail.to_string() }
     }
 }
 
-/// `value` as one line, newline included.
+/// Serializes `value` as one line, including the newline.
 pub(crate) fn render<T: Serialize>(value: &T) -> std::io::Result<String> {
     let mut line = serde_json::to_string(value)?;
     line.push('\n');
     Ok(line)
 }
 
-/// All lines of a file that end with a newline. What follows the last newline was torn and is dropped. Empty lines are skipped.
+/// Parses all complete lines. Ignores a torn last line and empty lines.
 pub(crate) fn parse_whole<T: DeserializeOwned>(path: &Path, content: &[u8]) -> Result<Vec<T>, FileError> {
     let whole = &content[..whole_bytes(content)];
     let lines =
         (1..).zip(whole.split(|byte| *byte == b'\n')).filter(|(_, text)| !text.trim_ascii().is_empty());
     let parse = |(line, text): (usize, &[u8])| {
-        let place = || format!("{}:{line}", path.display());
-        serde_json::from_slice(text).map_err(|error| FileError { place: place(), detail: error.to_string() })
+        let location = || format!("{}:{line}", path.display());
+        serde_json::from_slice(text)
+            .map_err(|error| FileError { location: location(), detail: error.to_string() })
     };
     lines.map(parse).collect()
 }
 
-/// Where the last line ends that has a newline.
+/// Returns the length of the complete lines.
 pub(crate) fn whole_bytes(content: &[u8]) -> usize {
     content.iter().rposition(|byte| *byte == b'\n').map_or(0, |position| position + 1)
 }
 
-/// In files, what is of this type is what `Display` says, as `FromStr` reads it.
-macro_rules! written_as_text {
+/// Implements serde for a type through its `Display` and `FromStr`.
+macro_rules! serde_as_string {
     ($type:ty) => {
         impl serde::Serialize for $type {
             fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -62,4 +63,4 @@ macro_rules! written_as_text {
         }
     };
 }
-pub(crate) use written_as_text;
+pub(crate) use serde_as_string;

@@ -1,30 +1,30 @@
-//! [`Outages`]: a budget for the time in which planned faults leave a cluster unable to work.
+//! [`Outages`]: a budget for the time during which planned faults make the cluster unavailable.
 //!
-//! Without a working majority, or without a leader, operations wait, whatever the system does: a run that spends most of its time so exercises
-//! little. Which nodes a fault hits is decided only when it begins. So the plan assumes the worst: a target is as many nodes as it can be,
-//! and faults at the same time hit different ones, unless they begin together at the leader or at the same numbers.
+//! Without a majority or a leader, every system stalls, so a run that is mostly outage exercises little. Targets are resolved
+//! only at run time, so the planner assumes the worst: each target is as large as possible, and concurrent faults hit different
+//! nodes, unless they start together and target the leader or the same numbers.
 //!
-//! A sequence of faults is of use only as a whole, and only if the cluster can react to its steps. So it comes whole or not at all, and no
-//! other fault takes a node while it lasts. Only the steps of a very long one count as single faults.
+//! A sequence is useful only if it is complete and the cluster can react to its steps. It is therefore planned whole or not at
+//! all, and no other fault takes a node down while it runs. Only the steps of a very long sequence count as single faults.
 //!
-//! Pure. O(a²) for each fault, where a faults are active at the same time.
+//! Pure. O(a²) per fault, for a concurrently active faults.
 
 use crate::faults::{ClockChange, DiskFault, Fault, LinkFault, PartitionShape};
 use crate::planner::{MINIMUM_INTERVAL_MS, NO_LIMIT, PlanConfig, Scheduled};
 use crate::resolve::largest_minority;
 use crate::target::{Operator, Quantity, Target};
 
-/// Messages as slow as this part of the time to a new leader prevent elections.
-const SLOW_PART: u64 = 4;
+/// A delay of at least the failover time divided by this prevents elections.
+const SEVERE_DELAY_DIVISOR: u64 = 4;
 
-/// A sequence that lasts for more than this part of a run would leave little room for other faults, or never fit into the budget.
-const EXCLUSIVE_PART: u64 = 5;
+/// A sequence longer than the run divided by this is not exclusive: it would crowd out other faults, or never fit the budget.
+const EXCLUSIVE_DIVISOR: u64 = 5;
 
-/// At this rate of loss, in thousandths, a cluster hardly works.
-const MUCH_LOSS_PERMILLE: u16 = 200;
+/// The loss rate at which a cluster barely works.
+const SEVERE_LOSS_PERMILLE: u16 = 200;
 
-/// The faults that the budget allows, in any order, each with the label of its window. `windows` are in order of their beginnings, and each has
-/// one fault or an [exclusive](is_exclusive) sequence.
+/// Returns the faults that fit the budget, unordered, each with its window's label. `windows` must be sorted by start time, and
+/// each must be one fault or an [exclusive](is_exclusive) sequence.
 pub(crate) fn within_budget<L: Copy>(
     windows: Vec<(L, Vec<Scheduled>)>,
     config: &PlanConfig,
@@ -35,7 +35,7 @@ pub(crate) fn within_budget<L: Copy>(
     if limited().any(|(_, window)| window.len() > 1) && limited().any(|(_, window)| window.len() == 1) {
         outages = outages.shared();
     }
-    // The faults that the next sequence cuts short, and the others.
+    // `singles` may still be shortened by the next sequence; `faults` are final.
     let (mut singles, mut faults) = (Vec::<(L, Scheduled)>::new(), Vec::new());
     for (label, window) in windows {
         match &window[..] {
@@ -60,19 +60,19 @@ pub(crate) fn within_budget<L: Copy>(
     faults
 }
 
-/// Whether the faults of a window are a sequence that comes whole and has the nodes to itself.
+/// Returns whether a window is a sequence that must run whole and undisturbed.
 pub(crate) fn is_exclusive(window: &[Scheduled], config: &PlanConfig) -> bool {
     let [first, _, ..] = window else { return false };
     let is_short = |fault: &Scheduled| ends_ms(fault) - first.at_ms <= longest_exclusive_ms(config);
     window.iter().all(is_short) && window.iter().any(|fault| is_limited(&fault.fault, config))
 }
 
-/// How long a sequence may last that has the nodes to itself.
+/// Returns the maximum length of an exclusive sequence.
 pub(crate) fn longest_exclusive_ms(config: &PlanConfig) -> u64 {
-    config.time_limit_ms / EXCLUSIVE_PART
+    config.time_limit_ms / EXCLUSIVE_DIVISOR
 }
 
-/// Whether there is a budget, and a fault takes a node or the leader.
+/// Returns whether there is a budget and the fault takes down a node or the leader.
 fn is_limited(fault: &Fault, config: &PlanConfig) -> bool {
     config.outage_percent < NO_LIMIT && (nodes_lost(fault, config) > 0 || leaderless_ms(fault, 1, 1) > 0)
 }
@@ -84,28 +84,28 @@ pub(crate) fn ends_ms(fault: &Scheduled) -> u64 {
 #[derive(Clone)]
 pub(crate) struct Outages<'a> {
     config: &'a PlanConfig,
-    /// The largest share of the time for the outages of each [`Sort`].
+    /// Maximum share of the time for the outages of each [`Category`].
     each_percent: u64,
-    /// The outages of each [`Sort`], up to the end of the last one.
+    /// Total outage time of each [`Category`] so far.
     spent_ms: [u64; 2],
-    /// When the last one ends.
+    /// End of the last outage.
     until_ms: u64,
-    /// The faults that last.
+    /// The active faults.
     active: Vec<Loss>,
 }
 
 #[derive(Clone, Copy)]
-enum Sort {
+enum Category {
     Single,
     Sequence,
 }
 
-/// Nodes that a fault takes.
+/// The nodes that a fault takes down.
 #[derive(Clone)]
 struct Loss {
     ends_ms: u64,
     nodes: usize,
-    /// When it began, and its target, if other faults with the same ones take the same nodes.
+    /// Its start time and target, if faults with an equal pair hit the same nodes.
     of: Option<(u64, Target)>,
 }
 
@@ -120,19 +120,19 @@ impl Outages<'_> {
         }
     }
 
-    /// The same for single faults and sequences together. Without a limit of its own, either sort would soon have all of the budget.
+    /// Caps single faults and sequences at three quarters of the budget each, so that neither starves the other.
     pub(crate) fn shared(self) -> Self {
         Outages { each_percent: self.each_percent * 3 / 4, ..self }
     }
 
-    /// From when on the faults so far leave the cluster a majority and a leader.
+    /// Returns the time from which the cluster has a majority and a leader again.
     pub(crate) fn until_ms(&self) -> u64 {
         self.until_ms
     }
 
-    /// The fault, shorter if it has to be; `None` if the budget does not allow it at all.
+    /// Adds the fault, shortening it if necessary; `None` if it does not fit at all.
     fn fit(&mut self, mut fault: Scheduled) -> Option<Scheduled> {
-        while !self.add(&fault, Sort::Single) {
+        while !self.add(&fault, Category::Single) {
             fault.duration_ms /= 2;
             if fault.duration_ms < MINIMUM_INTERVAL_MS {
                 return None;
@@ -141,30 +141,32 @@ impl Outages<'_> {
         Some(fault)
     }
 
-    /// Ends the active faults and adds all of these, unless that would exceed the budget.
+    /// Ends the active faults and adds a whole sequence, if it fits the budget.
     pub(crate) fn add_sequence(&mut self, faults: &[Scheduled]) -> bool {
         let mut with = Outages { active: Vec::new(), ..self.clone() };
-        let fits = faults.iter().all(|fault| with.add(fault, Sort::Sequence));
+        let fits = faults.iter().all(|fault| with.add(fault, Category::Sequence));
         if fits {
             *self = with;
         }
         fits
     }
 
-    /// Whether a sequence would spend none of the budget.
+    /// Returns whether a sequence causes no outage.
     pub(crate) fn costs_nothing(&self, faults: &[Scheduled]) -> bool {
         let mut with = self.clone();
         with.add_sequence(faults) && with.spent_ms == self.spent_ms
     }
 
-    /// Adds a fault, unless the outages up to the end of its own would exceed the budget.
-    fn add(&mut self, fault: &Scheduled, sort: Sort) -> bool {
+    /// Adds a fault, unless the total outage up to the end of its own would exceed the budget.
+    fn add(&mut self, fault: &Scheduled, category: Category) -> bool {
         let at_ms = fault.at_ms;
         self.active.retain(|loss| loss.ends_ms > at_ms);
-        // A sequence removes members that are cut off anyway, or asks a leader that has no majority. If its successor is asked, too, the cluster
-        // stands still until the partition ends. That is not counted: with it, a fifth of the plans had no room for such a sequence.
-        let is_of_members = matches!((sort, &fault.fault), (Sort::Sequence, Fault::Membership { .. }));
-        let nodes = if is_of_members { 0 } else { nodes_lost(&fault.fault, self.config) };
+        // A sequence removes members that are partitioned anyway, or asks a leader without a majority. If the new leader is asked
+        // too, the cluster stalls until the partition heals. That is not counted, because a fifth of all plans would then have no
+        // room for it.
+        let is_membership_step =
+            matches!((category, &fault.fault), (Category::Sequence, Fault::Membership { .. }));
+        let nodes = if is_membership_step { 0 } else { nodes_lost(&fault.fault, self.config) };
         let is_certain =
             |target: &&Target| nodes > 0 && matches!(target, Target::Leader | Target::Numbers(_));
         let of = fault.fault.target().filter(is_certain).map(|target| (at_ms, target.clone()));
@@ -181,21 +183,21 @@ impl Outages<'_> {
         let exceeds =
             |spent_ms: u64, percent: u64| spent_ms.saturating_add(longer_ms) > ends_ms / 100 * percent;
         let is_too_much = exceeds(self.spent_ms.iter().sum(), self.config.outage_percent.into())
-            || exceeds(self.spent_ms[sort as usize], self.each_percent);
+            || exceeds(self.spent_ms[category as usize], self.each_percent);
         if longer_ms > 0 && is_too_much {
             self.active.pop();
             return false;
         }
-        self.spent_ms[sort as usize] += longer_ms;
+        self.spent_ms[category as usize] += longer_ms;
         self.until_ms = self.until_ms.max(ends_ms);
         true
     }
 
-    /// When so many of the active faults have ended that a majority takes part; `at_ms` if it does now.
+    /// Returns the time at which a majority is available again; `at_ms` if it is now.
     fn majority_is_back_ms(&self, at_ms: u64) -> u64 {
         let mut losses = self.active.clone();
         losses.sort_by_key(|loss| (loss.ends_ms, loss.nodes));
-        // Of faults that take the same nodes, the longest one counts.
+        // Of faults that hit the same nodes, only the longest counts.
         let counts = |(position, loss): &(usize, &Loss)| {
             loss.of.is_none() || losses[position + 1..].iter().all(|later| later.of != loss.of)
         };
@@ -214,10 +216,10 @@ impl Outages<'_> {
     }
 }
 
-/// How many nodes cannot take part while a fault lasts, at most.
+/// Returns the maximum number of nodes that a fault makes unavailable.
 fn nodes_lost(fault: &Fault, config: &PlanConfig) -> usize {
     let count = config.node_count;
-    let target = fault.target().map_or(0, |target| most(target, count));
+    let target = fault.target().map_or(0, |target| max_nodes(target, count));
     match fault {
         Fault::Partition(cut) => match &cut.shape {
             shape if shape.is_of_clients() => 0,
@@ -228,7 +230,7 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig) -> usize {
             | PartitionShape::Links(_)
             | PartitionShape::DataLinks(_) => count / 2,
             PartitionShape::MinorityThird | PartitionShape::LeaderMinority => largest_minority(count),
-            // Of two sides, the smaller one is lost.
+            // The smaller side is lost.
             _ => target.min(count - target),
         },
         Fault::Network { fault, .. } if !is_severe(fault, config.failover_ms) => 0,
@@ -240,10 +242,10 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig) -> usize {
 }
 
 fn is_severe(fault: &LinkFault, failover_ms: u64) -> bool {
-    fault.delay_ms * SLOW_PART >= failover_ms || fault.loss_permille >= MUCH_LOSS_PERMILLE
+    fault.delay_ms * SEVERE_DELAY_DIVISOR >= failover_ms || fault.loss_permille >= SEVERE_LOSS_PERMILLE
 }
 
-/// How long clients are without a leader because of a fault that hits it, if a majority takes part.
+/// Returns how long clients have no leader because of a fault, given that a majority is available.
 fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
     let hits_leader = match fault {
         Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority => true,
@@ -252,21 +254,21 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
     };
     match fault {
         _ if !hits_leader => 0,
-        // It still leads, and no other node is elected.
+        // The leader stays in office, so there is no failover.
         Fault::Partition(cut) if cut.shape.is_of_clients() => duration_ms,
-        // It comes back as a follower.
+        // The old leader returns as a follower.
         Fault::Kill { .. } | Fault::PowerCut { .. } | Fault::Membership { .. } => failover_ms,
         _ => duration_ms.min(failover_ms),
     }
 }
 
-/// Whether a fault is a first step of a sequence, and is aimed at the number that the leader has there.
+/// Returns whether the fault is a first step of a sequence and targets its leader, `#1`.
 fn begins_sequence_at_leader(fault: &Scheduled) -> bool {
     fault.sequence_at_ms == Some(fault.at_ms)
         && matches!(fault.fault.target(), Some(Target::Numbers(numbers)) if numbers.contains(&1))
 }
 
-/// Whether the leader is surely, or most probably, in a target.
+/// Returns whether a target certainly or probably includes the leader.
 fn has_leader(target: &Target) -> bool {
     match target {
         Target::Leader | Target::Primaries | Target::Majority | Target::All => true,
@@ -276,10 +278,10 @@ fn has_leader(target: &Target) -> bool {
     }
 }
 
-/// The largest number of nodes that a target can be, in a cluster of `count`.
-fn most(target: &Target, count: usize) -> usize {
+/// Returns the maximum size of a target in a cluster of `count` nodes.
+fn max_nodes(target: &Target, count: usize) -> usize {
     let others = count.saturating_sub(1);
-    let most_of = |target: &Target| most(target, count);
+    let max_of = |target: &Target| max_nodes(target, count);
     let nodes = match target {
         Target::One | Target::Leader | Target::Primaries => 1,
         Target::Minority => largest_minority(count),
@@ -287,15 +289,15 @@ fn most(target: &Target, count: usize) -> usize {
         Target::All => count,
         Target::Named(names) => names.len(),
         Target::Numbers(numbers) => numbers.len(),
-        Target::Of(quantity, of) => most_of(of).min(match quantity {
+        Target::Of(quantity, of) => max_of(of).min(match quantity {
             Quantity::One => 1,
             Quantity::Minority => largest_minority(count),
             Quantity::Majority => others,
             Quantity::All => count,
         }),
-        Target::Combined(first, Operator::Union, second) => most_of(first) + most_of(second),
-        Target::Combined(first, Operator::Intersection, second) => most_of(first).min(most_of(second)),
-        Target::Combined(first, Operator::Without, _) => most_of(first),
+        Target::Combined(first, Operator::Union, second) => max_of(first) + max_of(second),
+        Target::Combined(first, Operator::Intersection, second) => max_of(first).min(max_of(second)),
+        Target::Combined(first, Operator::Without, _) => max_of(first),
     };
     nodes.min(count)
 }
@@ -321,7 +323,7 @@ mod tests {
         }
     }
 
-    /// The milliseconds in which the cluster cannot work, each looked at by itself.
+    /// Computes the total outage by brute force, millisecond by millisecond.
     fn outage_ms(faults: &[Scheduled], config: &PlanConfig) -> u64 {
         let (mut lost, mut has_no_leader) = (vec![0; LIMIT_MS as usize], vec![false; LIMIT_MS as usize]);
         for fault in faults {
@@ -348,17 +350,17 @@ mod tests {
     fn a_plan_keeps_to_its_budget_and_makes_use_of_it() {
         let names =
             "kill:all,kill:leader,pause:majority,partition:leader,partition-halves,power-cut:one,network";
-        let mut most_ms = 0;
+        let mut max_ms = 0;
         for (seed, nodes) in (0..10).flat_map(|seed| [(seed, 3), (seed, 4), (seed, 5)]) {
             let config = config(names, nodes);
             let faults = plan(Seed(seed), &config).faults;
             let out_ms = outage_ms(&faults, &config);
             assert!(out_ms <= LIMIT_MS * 30 / 100, "seed {seed}, {nodes} nodes: {out_ms} ms");
-            most_ms = most_ms.max(out_ms);
+            max_ms = max_ms.max(out_ms);
             let free = PlanConfig { outage_percent: 100, ..config.clone() };
             assert!(outage_ms(&plan(Seed(seed), &free).faults, &config) > LIMIT_MS / 2);
         }
-        assert!(most_ms > LIMIT_MS / 5, "{most_ms}");
+        assert!(max_ms > LIMIT_MS / 5, "{max_ms}");
     }
 
     #[test]
@@ -377,7 +379,7 @@ mod tests {
         let mut outages = Outages::new(&config);
         assert!(outages.add_sequence(&faults));
         assert_eq!(outages.spent_ms, [0, FAILOVER_MS]);
-        // As two lost nodes, the pauses would be outages, and could not take more than the budget.
+        // If they counted as two lost nodes, the pauses would be outages and be limited by the budget.
         let planned = plan(Seed(1), &PlanConfig { kinds: kinds("pause-partitioned"), ..config }).faults;
         let pauses = planned.iter().filter(|fault| matches!(fault.fault, Fault::Pause { .. }));
         let paused_ms: u64 = pauses.map(|fault| fault.duration_ms).sum();
@@ -480,7 +482,7 @@ mod tests {
             ("n1 + n2 + n3", 3),
             ("followers & leader", 1),
         ] {
-            assert_eq!(most(&target.parse().unwrap(), 5), expected, "{target}");
+            assert_eq!(max_nodes(&target.parse().unwrap(), 5), expected, "{target}");
         }
     }
 }

@@ -1,13 +1,12 @@
-//! Holding packets back: the process that takes them from a queue of the kernel and lets them go on later, or not as they were.
+//! The packet process: takes packets from an NFQUEUE, and delays, reorders, rate-limits or corrupts them.
 //!
-//! It runs in the network of the node that receives them, one per fault and node, started by the injector of network faults and ended by it:
-//! it lives as long as the file with its commands, and lets everything go on before it ends.
+//! One runs per fault and receiving node, in that node's network namespace. It exits when its command file is removed, after
+//! releasing all held packets.
 //!
-//! Each packet is on its own, so packets that are late by random times overtake each other, as with netem's jitter.
+//! Delays are independent per packet, so jitter reorders packets, as with netem.
 //!
-//! The kernel completes the checksum of a packet before it hands it over whole, and does not fix it afterwards; so a packet with
-//! a bit flipped is one that the receiver's kernel drops, and counts (`InCsumErrors` in `/proc/net/snmp`), as after noise on a
-//! real line.
+//! The kernel computes a packet's checksum before queueing it and does not recompute it. The receiver's kernel therefore drops a
+//! corrupted packet and counts it (`InCsumErrors` in `/proc/net/snmp`), as after noise on a real link.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -19,46 +18,47 @@ use nfq::{Message, Queue, Verdict};
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
-use crate::files::take_command;
+use crate::files::read_command;
 use crate::lines::FileError;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PacketCommand {
-    /// The number of the queue. 0: there is none.
+    /// Number of the delay queue; 0 for none.
     pub queue: u16,
-    /// Everything is late by so much, and by a random time up to as much again. 0: what is in the queue is there to be reordered.
+    /// Base delay; a jitter of up to the same amount is added. With no delay or bandwidth limit, every queued packet is
+    /// reordered.
     pub delay_ms: u64,
-    /// The time in which the delay grows to `delay_ms`, without random times. 0: it is there at once.
+    /// Ramp-up time of the delay, which then has no jitter; 0 for none.
     pub growth_ms: u64,
-    /// How many in a thousand are held back until others have overtaken them, if all are late.
+    /// Probability of reordering, if all packets are queued.
     pub reorder_permille: u16,
-    /// So many thousand bits go on in a second; 0: as many as come.
+    /// Bandwidth limit; 0 for none.
     pub bandwidth_kbit: u64,
-    /// The number of another queue: what is in it gets a bit flipped, besides. 0: there is none.
+    /// Number of the queue whose packets get a bit flipped; 0 for none.
     pub corrupt_queue: u16,
-    /// Of the random times.
+    /// Seed of the random choices.
     pub seed: u64,
 }
 
-/// So long is a packet held back, at least, that others are to overtake: longer than a message to another node and its answer take.
+/// Minimum extra delay of a reordered packet. It exceeds a round trip between nodes.
 const REORDERED_MS: u64 = 20;
 
-/// So many packets wait at most; further ones are lost, as in a router.
-const MOST_PACKETS: u32 = 65_536;
+/// Maximum queue length. Further packets are dropped, as in a router.
+const MAX_QUEUE_LENGTH: u32 = 65_536;
 
-/// Packets that would wait for longer, because the line is narrow, are lost, in milliseconds.
+/// Maximum queueing delay under a bandwidth limit. Packets that would wait longer are dropped.
 pub const MOST_BACKLOG_MS: u64 = 500;
 
-/// The head of an IP packet of version 6, without extensions.
-const IPV6_HEAD_BYTES: usize = 40;
+/// Size of an IPv6 header without extensions.
+const IPV6_HEADER_BYTES: usize = 40;
 
-/// So much is copied of a packet that stays as it is.
-const SOME_BYTES: u16 = 64;
+/// Copy range for packets that are not modified.
+const PARTIAL_COPY_BYTES: u16 = 64;
 
-/// How precise times are.
-const NAP: Duration = Duration::from_millis(1);
+/// Resolution of the delays.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A delay that grows to `delay_ms` within `growth_ms`, which is not 0, when `passed_ms` of these have passed.
+/// Returns the delay after `passed_ms` of a linear ramp to `delay_ms` over `growth_ms`, which must not be 0.
 pub fn grown_delay_ms(delay_ms: u64, growth_ms: u64, passed_ms: u64) -> u64 {
     delay_ms.saturating_mul(passed_ms.min(growth_ms)) / growth_ms
 }
@@ -68,33 +68,33 @@ impl PacketCommand {
         [self.queue, self.corrupt_queue].into_iter().filter(|number| *number != 0)
     }
 
-    /// How long a packet is held that comes `passed_ms` after the beginning.
+    /// Returns the delay of a packet that arrives `passed_ms` after the start.
     fn hold_ms(&self, passed_ms: u64, rng: &mut Rng) -> u64 {
-        let by_chance = |rng: &mut Rng, ms: u64| ms.saturating_add(rng.random_range(0..=ms));
+        let with_jitter = |rng: &mut Rng, ms: u64| ms.saturating_add(rng.random_range(0..=ms));
         let late_ms = match self.growth_ms {
-            0 => by_chance(rng, self.delay_ms),
+            0 => with_jitter(rng, self.delay_ms),
             growth_ms => grown_delay_ms(self.delay_ms, growth_ms, passed_ms),
         };
-        let all_pass = self.delay_ms > 0 || self.bandwidth_kbit > 0;
-        let is_reordered = !all_pass || rng.random_range(0..1000) < self.reorder_permille;
+        let queues_all = self.delay_ms > 0 || self.bandwidth_kbit > 0;
+        let is_reordered = !queues_all || rng.random_range(0..1000) < self.reorder_permille;
         if is_reordered {
-            late_ms.saturating_add(by_chance(rng, REORDERED_MS.max(self.delay_ms)))
+            late_ms.saturating_add(with_jitter(rng, REORDERED_MS.max(self.delay_ms)))
         } else {
             late_ms
         }
     }
 }
 
-/// A line of so many bits a second.
+/// A link with limited bandwidth.
 #[derive(Debug)]
-struct Line {
+struct RateLimiter {
     bandwidth_kbit: u64,
-    /// When what was let on last has passed.
+    /// When the last accepted packet will have been transmitted.
     free_at: Instant,
 }
 
-impl Line {
-    /// When a packet has passed that comes now; `None`: it waits for too long, and is lost.
+impl RateLimiter {
+    /// Returns when a packet that arrives now is transmitted; `None` if it is dropped.
     fn pass(&mut self, now: Instant, bytes: usize) -> Option<Instant> {
         if self.bandwidth_kbit == 0 {
             return Some(now);
@@ -103,65 +103,65 @@ impl Line {
         if begins - now > Duration::from_millis(MOST_BACKLOG_MS) {
             return None;
         }
-        // Thousand bits a second are bits a millisecond.
+        // kbit/s equals bits per millisecond.
         let takes_us = (bytes as u64).saturating_mul(8_000) / self.bandwidth_kbit;
         self.free_at = begins + Duration::from_micros(takes_us);
         Some(self.free_at)
     }
 }
 
-/// Flips a bit beyond the head of the IP packet, so that the checksum of what it carries is wrong, and that alone.
+/// Flips a bit after the IP header, so that only the transport checksum is wrong.
 fn corrupt(packet: &mut [u8], rng: &mut Rng) {
-    let head_bytes = match packet.first() {
+    let header_bytes = match packet.first() {
         Some(first) if first >> 4 == 4 => usize::from(first & 0x0f) * 4,
-        _ => IPV6_HEAD_BYTES,
+        _ => IPV6_HEADER_BYTES,
     };
-    if head_bytes < packet.len() {
-        let position = rng.random_range(head_bytes..packet.len());
+    if header_bytes < packet.len() {
+        let position = rng.random_range(header_bytes..packet.len());
         packet[position] ^= 1 << rng.random_range(0..8_u32);
     }
 }
 
-/// Holds, and changes, the packets of its queues as the file says, until it is removed; then lets all go on.
+/// Runs the packet process until `command_file` is removed, then releases all packets.
 ///
 /// # Errors
-/// The commands make no sense, or there is no such queue to be had.
-#[allow(clippy::disallowed_methods, reason = "making packets late is what this process is for")]
+/// The command file is malformed, or a queue cannot be bound.
+#[allow(clippy::disallowed_methods, reason = "delaying packets needs real time")]
 pub fn hold_packets(command_file: &Path) -> Result<(), FileError> {
     let failed = |error: std::io::Error| FileError::new(command_file, error);
-    let command: Option<PacketCommand> = take_command(command_file)?;
+    let command: Option<PacketCommand> = read_command(command_file)?;
     let command = command.filter(|command| command.queues().next().is_some());
     let command = command.ok_or_else(|| FileError::new(command_file, "it names no queue"))?;
-    let mut holder = Holder::new(command).map_err(failed)?;
+    let mut process = PacketProcess::new(command).map_err(failed)?;
     loop {
         let is_ending = !command_file.exists();
-        holder.take().map_err(failed)?;
-        holder.let_go(is_ending).map_err(failed)?;
+        process.take().map_err(failed)?;
+        process.release(is_ending).map_err(failed)?;
         if is_ending {
-            return holder.end().map_err(failed);
+            return process.end().map_err(failed);
         }
-        std::thread::sleep(NAP);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-struct Holder {
+struct PacketProcess {
     command: PacketCommand,
     queue: Queue,
-    begun: Instant,
+    started: Instant,
     rng: Rng,
-    line: Line,
+    limiter: RateLimiter,
     held: BTreeMap<(Instant, u64), Message>,
     taken: u64,
 }
 
-#[allow(clippy::disallowed_methods, reason = "making packets late is what this process is for")]
-impl Holder {
-    fn new(command: PacketCommand) -> std::io::Result<Holder> {
-        Ok(Holder {
+#[allow(clippy::disallowed_methods, reason = "delaying packets needs real time")]
+impl PacketProcess {
+    fn new(command: PacketCommand) -> std::io::Result<PacketProcess> {
+        Ok(PacketProcess {
             queue: open(&command)?,
-            begun: Instant::now(),
+            started: Instant::now(),
             rng: Seed(command.seed).fork("packets").rng(),
-            line: Line { bandwidth_kbit: command.bandwidth_kbit, free_at: Instant::now() },
+            limiter: RateLimiter { bandwidth_kbit: command.bandwidth_kbit, free_at: Instant::now() },
             command,
             held: BTreeMap::new(),
             taken: 0,
@@ -175,19 +175,19 @@ impl Holder {
             if is_corrupted {
                 corrupt(packet.get_payload_mut(), &mut self.rng);
             }
-            let Some(passed) = self.line.pass(Instant::now(), packet.get_original_len()) else {
+            let Some(passed) = self.limiter.pass(Instant::now(), packet.get_original_len()) else {
                 packet.set_verdict(Verdict::Drop);
                 self.queue.verdict(packet)?;
                 continue;
             };
-            let passed_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let passed_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
             let hold_ms = if is_corrupted { 0 } else { self.command.hold_ms(passed_ms, &mut self.rng) };
             self.held.insert((passed + Duration::from_millis(hold_ms), self.taken), packet);
         }
         Ok(())
     }
 
-    fn let_go(&mut self, all: bool) -> std::io::Result<()> {
+    fn release(&mut self, all: bool) -> std::io::Result<()> {
         while let Some(first) = self.held.first_entry() {
             if !all && first.key().0 > Instant::now() {
                 break;
@@ -209,10 +209,13 @@ fn open(command: &PacketCommand) -> std::io::Result<Queue> {
     for number in command.queues() {
         let refused = |error| std::io::Error::other(format!("queue {number}: {error}"));
         queue.bind(number).map_err(refused)?;
-        // What is in a packet matters only where it is to be changed; but how long it is, the kernel says only of one that it copies a
-        // part of. The last call says how much room a packet needs here, and is that of the queue with whole packets.
-        queue.set_copy_range(number, if number == command.corrupt_queue { u16::MAX } else { SOME_BYTES })?;
-        queue.set_queue_max_len(number, MOST_PACKETS)?;
+        // Payloads are needed only for corruption, but the kernel reports a packet's length only if it copies part of it. The
+        // last call determines the buffer size, so the corruption queue must come last.
+        queue.set_copy_range(
+            number,
+            if number == command.corrupt_queue { u16::MAX } else { PARTIAL_COPY_BYTES },
+        )?;
+        queue.set_queue_max_len(number, MAX_QUEUE_LENGTH)?;
     }
     queue.set_nonblocking(true);
     Ok(queue)
@@ -230,7 +233,7 @@ fn next(queue: &mut Queue) -> std::io::Result<Option<Message>> {
 mod tests {
     use super::*;
 
-    /// Of packets that come every millisecond.
+    /// Returns the delays of packets that arrive once per millisecond.
     fn holds(delay_ms: u64, growth_ms: u64, reorder_permille: u16) -> Vec<u64> {
         let command = PacketCommand {
             queue: 1,
@@ -273,29 +276,29 @@ mod tests {
     #[allow(clippy::disallowed_methods, reason = "an instant to count from; nothing waits")]
     fn limited_bandwidth_delivers_packets_in_order_and_drops_those_that_would_wait_too_long() {
         let begin = Instant::now();
-        let mut line = Line { bandwidth_kbit: 80, free_at: begin };
+        let mut limiter = RateLimiter { bandwidth_kbit: 80, free_at: begin };
         // 1,000 bytes are 8,000 bits: a tenth of a second.
-        let passed: Vec<u64> = std::iter::repeat_with(|| line.pass(begin, 1_000))
+        let passed: Vec<u64> = std::iter::repeat_with(|| limiter.pass(begin, 1_000))
             .map_while(|passed| Some((passed? - begin).as_millis() as u64))
             .collect();
         assert_eq!(passed, [100, 200, 300, 400, 500, 600]);
         let later = begin + Duration::from_millis(600);
-        assert_eq!(line.pass(later, 10), Some(later + Duration::from_millis(1)));
-        let mut wide = Line { bandwidth_kbit: 0, free_at: begin };
+        assert_eq!(limiter.pass(later, 10), Some(later + Duration::from_millis(1)));
+        let mut wide = RateLimiter { bandwidth_kbit: 0, free_at: begin };
         assert_eq!(wide.pass(begin, 1_000_000), Some(begin));
     }
 
     #[test]
     fn corruption_flips_one_bit_and_none_of_the_header() {
         let mut rng = Seed(1).rng();
-        for (first, head_bytes) in [(0x45, 20), (0x46, 24), (0x60, 40)] {
+        for (first, header_bytes) in [(0x45, 20), (0x46, 24), (0x60, 40)] {
             for _ in 0..200 {
                 let mut packet = vec![0_u8; 60];
                 packet[0] = first;
                 corrupt(&mut packet, &mut rng);
                 assert_eq!(packet[0], first);
-                assert!(packet[1..head_bytes].iter().all(|byte| *byte == 0), "{packet:?}");
-                assert_eq!(packet[head_bytes..].iter().map(|byte| byte.count_ones()).sum::<u32>(), 1);
+                assert!(packet[1..header_bytes].iter().all(|byte| *byte == 0), "{packet:?}");
+                assert_eq!(packet[header_bytes..].iter().map(|byte| byte.count_ones()).sum::<u32>(), 1);
             }
         }
         corrupt(&mut [], &mut rng);

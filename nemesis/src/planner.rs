@@ -1,24 +1,23 @@
-//! Plans: which faults happen when, from a seed alone.
+//! The planner: derives a schedule of faults from a seed.
 //!
-//! In the manner of Jepsen's combined nemesis packages, each kind of fault has times of its own: it is active for a *window*, then pauses. Both
-//! last for random times around a common interval, or of any scale around the time in which the cluster chooses a new leader. Kinds overlap
-//! freely. In a window, most kinds have one fault, which lasts as long, and some a sequence of faults. Each kind draws from its own sub-stream of
-//! the seed, so that naming one more kind leaves the faults of the others as they were.
+//! As in Jepsen's combined nemesis packages, each kind has its own timeline, which alternates between active *windows* and rests.
+//! Their lengths are either uniform around an interval, or log-uniform ("any scale") around the cluster's failover time. Kinds
+//! overlap freely. A window has one fault, or a sequence of faults. Each kind draws from its own random stream, so adding a kind
+//! does not change the faults of the others.
 //!
-//! Faults of any scale are frequent. So their kinds take turns: in each *episode*, about [`KINDS_AT_ONCE`] random ones are active. One run then
-//! has many combinations, and the nemesis can keep up with the plan. One more kind then takes turns away from the others.
+//! Log-uniform faults are frequent, so their kinds take turns: about [`KINDS_AT_ONCE`] random kinds are active in each *episode*.
+//! A run then covers many combinations, and the nemesis can keep up. In this mode, adding a kind takes turns from the others.
 //!
-//! Without a limit on outages, every kind that a cluster of this size can have gets at least one fault, however short the run, as long as there are
-//! [`MINIMUM_INTERVAL_MS`] between the fault-free periods ([`kinds_without_faults`] says which got none, and why): a kind that
-//! was asked for and is never injected tests nothing.
+//! Without an outage budget, every kind that the cluster size allows gets at least one fault, provided that
+//! [`MINIMUM_INTERVAL_MS`] fits between the fault-free periods. [`kinds_without_faults`] explains the exceptions.
 //!
-//! No fault is active in the *fault-free periods*: at the start, at the end, and after every *fault period*. There the system
-//! must recover by itself, which is where a cluster that got stuck shows.
+//! No fault is active in the *fault-free periods*: at the start, at the end, and after each *fault period*. The system must
+//! recover by itself there, which exposes a stuck cluster.
 //!
-//! With a limit on outages ([`crate::outage`]) the faults of one kind do depend on those of the others, and a sequence has the nodes to itself.
-//! Sequences of any scale then come in [`rotation`].
+//! With an outage budget ([`crate::outage`]), kinds do affect each other, and sequences run exclusively. Log-uniform sequences
+//! are then scheduled in [`rotation`].
 //!
-//! Pure: no clock, no randomness but the seed. O(f log f) for f faults.
+//! Pure and deterministic. O(f log f) for f faults.
 
 use std::collections::BTreeMap;
 
@@ -30,25 +29,25 @@ use serde::{Deserialize, Serialize};
 use crate::faults::Fault;
 use crate::kinds::FaultKind;
 use crate::outage::{Outages, ends_ms, is_exclusive, longest_exclusive_ms, within_budget};
-use crate::sequences::{Part, Window};
+use crate::sequences::{SequenceStep, Window};
 use crate::trigger::Trigger;
 
-/// A shorter interval than this is raised to it: no injector is faster.
+/// Lower bound of intervals. No injector is faster.
 pub const MINIMUM_INTERVAL_MS: u64 = 20;
 
-/// Mean number of kinds with faults of any scale that are active in an episode. In the simulator, two find as many defects as eight.
+/// Mean number of log-uniform kinds that are active in an episode. In the simulator, two find as many defects as eight.
 const KINDS_AT_ONCE: u64 = 3;
 
-/// Fewer kinds of sequences than this rest longer, to leave time to the other kinds of a run.
+/// With fewer kinds of sequences than this, rests are longer, to leave time for the other kinds.
 const SEQUENCES_FILLING_A_RUN: usize = 4;
 
-/// Usual length of a sequence, in times that the cluster needs to choose a new leader.
+/// Typical length of a sequence, in failover times.
 const SEQUENCE_FAILOVERS: u64 = 6;
 
-/// Length of an episode, in times that the cluster needs to choose a new leader: that of the longest fault.
+/// Length of an episode, in failover times. Equals the longest fault.
 const EPISODE_FAILOVERS: u64 = 10;
 
-/// No kind begins more faults, or skips more fault periods too short for one, than this in one plan.
+/// Bound on the planner's iterations per kind.
 const MAXIMUM_STEPS_PER_KIND: usize = 100_000;
 
 /// A planned fault.
@@ -56,22 +55,22 @@ const MAXIMUM_STEPS_PER_KIND: usize = 100_000;
 pub struct Scheduled {
     /// Unique in its schedule.
     pub id: u64,
-    /// When it begins, in milliseconds since the start of the run.
+    /// Start time, in milliseconds since the start of the run.
     pub at_ms: u64,
-    /// How long it lasts.
+    /// Duration, in milliseconds.
     pub duration_ms: u64,
-    /// What it is.
+    /// The fault.
     pub fault: Fault,
-    /// What it waits for from `at_ms` on, if it does.
+    /// The trigger that it waits for after `at_ms`, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trigger: Option<Trigger>,
-    /// When the sequence begins of which it is a step, if it is one. All steps then have the same `leader`: see [`resolve`](crate::resolve).
+    /// Start time of its sequence, if it is a step of one. All steps share the same `leader`; see [`resolve`](crate::resolve).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence_at_ms: Option<u64>,
 }
 
 impl Scheduled {
-    /// A single fault with the number 0 that waits for nothing but its time.
+    /// Creates a single fault with id 0 and no trigger.
     pub fn at(at_ms: u64, duration_ms: u64, fault: Fault) -> Scheduled {
         Scheduled { id: 0, at_ms, duration_ms, fault, trigger: None, sequence_at_ms: None }
     }
@@ -84,39 +83,39 @@ pub struct Schedule {
     pub faults: Vec<Scheduled>,
 }
 
-/// What a plan is made of.
+/// The parameters of a plan.
 #[derive(Clone, Debug)]
 pub struct PlanConfig {
-    /// The kinds of faults. A kind that is named twice counts once.
+    /// The fault kinds. Duplicates are ignored.
     pub kinds: Vec<FaultKind>,
-    /// About how long a fault lasts, and about how long its kind rests before the next: each time uniformly from half of
-    /// it to one and a half. 0, with a `failover_ms`: each time from a tenth of that to ten times that.
+    /// Mean length of windows and rests, which are uniform from 0.5 to 1.5 times this. If it is 0 and `failover_ms` is not, they
+    /// are log-uniform from 0.1 to 10 times `failover_ms`.
     pub interval_ms: u64,
-    /// About how long the cluster needs to choose a new leader; 0 if that is not known.
+    /// Typical time to elect a new leader; 0 if unknown.
     pub failover_ms: u64,
-    /// The intervals of kinds that have one of their own, by their names.
+    /// Overrides of `interval_ms`, by the kind's name.
     pub intervals_ms: BTreeMap<String, u64>,
-    /// When the run ends.
+    /// Length of the run.
     pub time_limit_ms: u64,
-    /// No fault begins before this.
+    /// Length of the initial fault-free period.
     pub fault_free_start_ms: u64,
-    /// Every fault has ended this long before the time limit.
+    /// Length of the final fault-free period.
     pub fault_free_end_ms: u64,
     /// Length of a fault period; 0 for no fault-free periods between them.
     pub fault_period_ms: u64,
     /// Length of a fault-free period.
     pub fault_free_ms: u64,
-    /// How many nodes the cluster has.
+    /// Size of the cluster.
     pub node_count: usize,
-    /// The largest share of the time, in percent, in which the faults may leave the cluster without a majority or a leader; 100: no limit.
+    /// Maximum share of the time during which faults may leave the cluster without a majority or a leader; 100 for no limit.
     pub outage_percent: u8,
 }
 
 pub(crate) const NO_LIMIT: u8 = 100;
 
 impl PlanConfig {
-    /// A plan with customary fault-free periods: at the start half of an interval, at most a tenth of the run; at the end one
-    /// interval, at most a fifth of the run; and one interval after each fault period of six intervals.
+    /// Creates a configuration with the default fault-free periods: half an interval at the start (at most a tenth of the run),
+    /// one interval at the end (at most a fifth), and one interval after every six.
     pub fn new(kinds: Vec<FaultKind>, interval_ms: u64, time_limit_ms: u64, node_count: usize) -> PlanConfig {
         PlanConfig {
             kinds,
@@ -133,15 +132,15 @@ impl PlanConfig {
         }
     }
 
-    fn times(&self, kind: &FaultKind) -> Times {
+    fn times(&self, kind: &FaultKind) -> Timing {
         let own_ms = self.intervals_ms.get(&kind.to_string()).copied();
         match own_ms.unwrap_or(self.interval_ms) {
-            0 if self.failover_ms > 0 => Times::AnyScale(self.failover_ms.max(MINIMUM_INTERVAL_MS)),
-            interval_ms => Times::Around(interval_ms.max(MINIMUM_INTERVAL_MS)),
+            0 if self.failover_ms > 0 => Timing::LogUniform(self.failover_ms.max(MINIMUM_INTERVAL_MS)),
+            interval_ms => Timing::Uniform(interval_ms.max(MINIMUM_INTERVAL_MS)),
         }
     }
 
-    /// The fault period at `time_ms`, or else the next one: from when until when (exclusive). `None` at the end.
+    /// Returns the current or next fault period as a half-open range; `None` after the last one.
     fn fault_period_at(&self, time_ms: u64) -> Option<(u64, u64)> {
         let end_ms = self.time_limit_ms.saturating_sub(self.fault_free_end_ms);
         let mut from_ms = self.fault_free_start_ms;
@@ -159,41 +158,41 @@ impl PlanConfig {
     }
 }
 
-/// How long the faults of a kind last, and how long it rests between them, in milliseconds.
+/// The distribution of a kind's windows and rests, in milliseconds.
 #[derive(Clone, Copy, Debug)]
-enum Times {
-    /// From half of this to one and a half.
-    Around(u64),
-    /// From a tenth of this to ten times this.
-    AnyScale(u64),
+enum Timing {
+    /// Uniform from 0.5 to 1.5 times this.
+    Uniform(u64),
+    /// Log-uniform from 0.1 to 10 times this.
+    LogUniform(u64),
 }
 
-impl Times {
+impl Timing {
     fn usual_ms(self) -> u64 {
         match self {
-            Times::Around(ms) | Times::AnyScale(ms) => ms,
+            Timing::Uniform(ms) | Timing::LogUniform(ms) => ms,
         }
     }
 
-    /// What is left of a fault period is too short for a fault below this.
+    /// Returns the minimum length of a window at the end of a fault period.
     fn shortest_ms(self) -> u64 {
         match self {
-            Times::Around(ms) => ms / 4,
-            Times::AnyScale(ms) => (ms / 10).max(MINIMUM_INTERVAL_MS),
+            Timing::Uniform(ms) => ms / 4,
+            Timing::LogUniform(ms) => (ms / 10).max(MINIMUM_INTERVAL_MS),
         }
     }
 
     fn draw(self, rng: &mut Rng) -> u64 {
         match self {
-            Times::Around(ms) => around(ms, rng),
-            Times::AnyScale(ms) => at_any_scale(ms, rng),
+            Timing::Uniform(ms) => uniform(ms, rng),
+            Timing::LogUniform(ms) => log_uniform(ms, rng),
         }
     }
 
-    /// The cluster needs time to react to each step of a sequence.
+    /// Draws the length of a window. Sequences are longer, so that the cluster can react to each step.
     fn draw_window(self, kind: &FaultKind, rng: &mut Rng) -> u64 {
         match self {
-            Times::AnyScale(ms) if kind.is_sequence() => {
+            Timing::LogUniform(ms) if kind.is_sequence() => {
                 let usual_ms = ms.saturating_mul(SEQUENCE_FAILOVERS);
                 rng.random_range(usual_ms - usual_ms / 3..=usual_ms.saturating_add(usual_ms / 3))
             }
@@ -201,21 +200,21 @@ impl Times {
         }
     }
 
-    /// Whether the kind that has this seed, and is one of so many, is active in the episode at `time_ms`.
+    /// Returns whether the kind with this seed, out of `kinds`, is active in the episode at `time_ms`.
     fn has_turn(self, seed: Seed, kinds: usize, time_ms: u64) -> bool {
-        let Times::AnyScale(ms) = self else { return true };
+        let Timing::LogUniform(ms) = self else { return true };
         let episode = time_ms / ms.saturating_mul(EPISODE_FAILOVERS);
         seed.fork_index(episode).rng().random_range(0..kinds as u64) < KINDS_AT_ONCE
     }
 }
 
-/// The plan of `seed`. Empty if there are no kinds, no nodes, or no time between the fault-free periods.
+/// Plans the faults of a run. Empty if there are no kinds, no nodes, or no time between the fault-free periods.
 pub fn plan(seed: Seed, config: &PlanConfig) -> Schedule {
     let numbered = plan_kinds(seed, config).into_iter().zip(0..);
     Schedule { faults: numbered.map(|((_, fault), id)| Scheduled { id, ..fault }).collect() }
 }
 
-/// The faults of all kinds in order, not yet numbered, each with the position of its kind in the configuration.
+/// Returns the unnumbered faults of all kinds in time order, each with the index of its kind.
 fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     let seed = seed.fork("plan");
     let kinds =
@@ -236,25 +235,27 @@ fn plan_kinds(seed: Seed, config: &PlanConfig) -> Vec<(usize, Scheduled)> {
     faults
 }
 
-/// Whether a kind is a sequence that has the nodes to itself, and has no interval of its own.
+/// Returns whether a kind is an exclusive sequence without an interval of its own.
 fn is_in_rotation(kind: &FaultKind, config: &PlanConfig) -> bool {
-    let Times::AnyScale(failover_ms) = config.times(kind) else { return false };
+    let Timing::LogUniform(failover_ms) = config.times(kind) else { return false };
     let usual_ms = failover_ms.saturating_mul(SEQUENCE_FAILOVERS);
     usual_ms <= longest_exclusive_ms(config)
         && is_exclusive(&in_window(kind, &mut Seed(0).rng(), config, 0, usual_ms), config)
 }
 
-/// The windows of such kinds, each with the position of its kind. They follow each other; the next one is of the kind that has waited longest, of those
-/// that the budget allows. With times of their own, they would mostly meet each other, and many runs would have none of a kind, most of all of one that
-/// costs much. A window that has to wait stays as it was drawn. Else the budget would choose the shortest ones, which end before the cluster has reacted.
-/// When it has waited for a whole round, the budget is saved for it.
+/// Schedules exclusive sequences one after another, and returns their windows with the indices of their kinds.
+///
+/// The next window goes to the kind that has waited longest among those that fit the budget. With independent timelines they
+/// would mostly collide, and many runs would lack the expensive kinds. A postponed window keeps its drawn length; otherwise the
+/// budget would select the shortest ones, which end before the cluster reacts. Once a kind has waited a whole round, the budget
+/// is saved for it.
 fn rotation(
     kinds: Vec<(usize, &FaultKind)>,
     seed: Seed,
     config: &PlanConfig,
 ) -> Vec<(usize, Vec<Scheduled>)> {
     let rng = &mut seed.rng();
-    // Each with the number of its windows so far.
+    // The third element counts the kind's windows.
     let mut queue: Vec<_> = kinds.into_iter().map(|(position, kind)| (position, kind, 0)).collect();
     queue.shuffle(rng);
     let Some(times) = queue.first().map(|(_, kind, _)| config.times(kind)) else { return Vec::new() };
@@ -274,7 +275,7 @@ fn rotation(
                 windows.push((position, window));
                 queue[place].2 += 1;
                 queue[place..].rotate_left(1);
-                // Most sequences need a leader to begin with, and elections often take twice the usual time.
+                // Most sequences need a leader at their start, and elections often take twice the typical time.
                 let has_leader_ms = outages.until_ms().saturating_add(times.usual_ms());
                 at_ms = ends_ms.saturating_add(times.draw(rng).saturating_mul(rests)).max(has_leader_ms);
                 break;
@@ -282,16 +283,17 @@ fn rotation(
         }
     }
     let left_out = queue.into_iter().filter(|(.., turns)| *turns == 0);
-    windows
-        .extend(left_out.filter_map(|(position, kind, _)| Some((position, only_window(kind, rng, config)?))));
+    windows.extend(
+        left_out.filter_map(|(position, kind, _)| Some((position, fallback_window(kind, rng, config)?))),
+    );
     windows
 }
 
-/// The window that a kind in [`rotation`] has with this seed.
+/// Generates the window of one turn of the [`rotation`].
 fn window_of_turn(kind: &FaultKind, seed: Seed, config: &PlanConfig, at_ms: u64) -> Vec<Scheduled> {
     let rng = &mut seed.rng();
     let mut duration_ms = config.times(kind).draw_window(kind, rng).min(longest_exclusive_ms(config));
-    // A window that no fault period has room for would wait for ever. But one of less than half the usual length would only seem to test something.
+    // A window longer than a fault period would never fit, but one below half the typical length would test nothing.
     if config.fault_period_ms > 0 {
         let shortest_ms = config.times(kind).usual_ms().saturating_mul(SEQUENCE_FAILOVERS / 2);
         duration_ms = duration_ms.min(shortest_ms.max(config.fault_period_ms - config.fault_period_ms / 4));
@@ -299,7 +301,7 @@ fn window_of_turn(kind: &FaultKind, seed: Seed, config: &PlanConfig, at_ms: u64)
     in_window(kind, rng, config, at_ms, duration_ms)
 }
 
-/// The kinds that were asked for and of which the plan of `seed` has no fault, each with the reason, in words.
+/// Returns the requested kinds that have no fault in the plan of `seed`, with the reasons.
 pub fn kinds_without_faults(seed: Seed, config: &PlanConfig) -> Vec<(FaultKind, &'static str)> {
     let planned = plan_kinds(seed, config);
     let has_none = |kind: &&FaultKind| !planned.iter().any(|(position, _)| config.kinds[*position] == **kind);
@@ -319,17 +321,17 @@ fn why_without_faults(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> &'st
     }
 }
 
-/// The faults of one kind, window by window, not yet numbered.
+/// Returns the windows of one kind, unnumbered.
 fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Vec<Scheduled>> {
     let rng = &mut seed.rng();
     let times = config.times(kind);
     let interval_ms = times.usual_ms();
     let mut windows = Vec::new();
-    // The first rest is anything from nothing to an interval, or all kinds would begin together.
+    // A random initial rest keeps the kinds from starting together.
     let mut free_from_ms = config.fault_free_start_ms.saturating_add(rng.random_range(0..interval_ms));
     for _ in 0..MAXIMUM_STEPS_PER_KIND {
         let Some((period_from_ms, period_until_ms)) = config.fault_period_at(free_from_ms) else { break };
-        // After a fault-free period kinds start at different times again.
+        // Likewise after each fault-free period.
         let at_ms = match period_from_ms > free_from_ms {
             true => period_from_ms.saturating_add(rng.random_range(0..interval_ms)),
             false => free_from_ms,
@@ -349,16 +351,17 @@ fn plan_kind(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> Vec<Vec<Sched
         free_from_ms = at_ms.saturating_add(duration_ms).saturating_add(times.draw(rng));
     }
     if windows.is_empty() {
-        windows.extend(only_window(kind, rng, config));
+        windows.extend(fallback_window(kind, rng, config));
     }
     windows
 }
 
-/// A window for a run in which the dice left no room for one: somewhere in the first fault period, which is the longest.
-fn only_window(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Option<Vec<Scheduled>> {
+/// Places a single window in the first fault period, which is the longest, for a kind that would otherwise have none.
+fn fallback_window(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Option<Vec<Scheduled>> {
     let (from_ms, until_ms) = config.fault_period_at(0)?;
     let room_ms = (until_ms - from_ms).checked_sub(MINIMUM_INTERVAL_MS)?;
-    // What it does is drawn before its times, as it always was, or seeds would have other faults; but a sequence has to know them.
+    // For seed stability, the fault is drawn before its times. A sequence needs the times, so it is regenerated from a copy of
+    // the stream.
     let mut before = rng.clone();
     let _ = kind.generate(rng, Window { node_count: config.node_count, duration_ms: room_ms.max(1) });
     let at_ms = from_ms + rng.random_range(0..=room_ms / 2);
@@ -366,7 +369,7 @@ fn only_window(kind: &FaultKind, rng: &mut Rng, config: &PlanConfig) -> Option<V
     Some(in_window(kind, &mut before, config, at_ms, duration_ms))
 }
 
-/// What a kind does in a window, at its times in the run; not yet numbered.
+/// Generates a window's faults with absolute times, unnumbered.
 fn in_window(
     kind: &FaultKind,
     rng: &mut Rng,
@@ -375,24 +378,24 @@ fn in_window(
     duration_ms: u64,
 ) -> Vec<Scheduled> {
     let parts = kind.generate(rng, Window { node_count: config.node_count, duration_ms });
-    let scheduled = parts.into_iter().map(|Part { offset_ms, duration_ms, fault }| Scheduled {
+    let scheduled = parts.into_iter().map(|SequenceStep { offset_ms, duration_ms, fault }| Scheduled {
         sequence_at_ms: kind.is_sequence().then_some(at_ms),
         ..Scheduled::at(at_ms.saturating_add(offset_ms), duration_ms, fault)
     });
     scheduled.collect()
 }
 
-/// Uniformly from half of `interval_ms` to one and a half.
-fn around(interval_ms: u64, rng: &mut Rng) -> u64 {
+/// Draws uniformly from 0.5 to 1.5 times `interval_ms`.
+fn uniform(interval_ms: u64, rng: &mut Rng) -> u64 {
     let half_ms = interval_ms / 2;
     rng.random_range(half_ms..=interval_ms.saturating_add(half_ms))
 }
 
-/// The bounds between which [`at_any_scale`] draws, in thousandths: five to a power of ten. A table, as logarithms may differ between machines.
+/// Bucket bounds of [`log_uniform`], five per decade. A table, because logarithms may differ between machines.
 const SCALE_PERMILLE: [u64; 11] = [100, 158, 251, 398, 631, 1_000, 1_585, 2_512, 3_981, 6_310, 10_000];
 
-/// From a tenth of `usual_ms` to ten times that, but at least [`MINIMUM_INTERVAL_MS`]; about as often from 100 to 200 ms as from 1 to 2 s.
-fn at_any_scale(usual_ms: u64, rng: &mut Rng) -> u64 {
+/// Draws roughly log-uniformly from 0.1 to 10 times `usual_ms`, but at least [`MINIMUM_INTERVAL_MS`].
+fn log_uniform(usual_ms: u64, rng: &mut Rng) -> u64 {
     let step = rng.random_range(1..SCALE_PERMILLE.len());
     let bound = |step: usize| usual_ms.saturating_mul(SCALE_PERMILLE[step]) / 1_000;
     rng.random_range(bound(step - 1)..=bound(step)).max(MINIMUM_INTERVAL_MS)
@@ -414,7 +417,7 @@ mod tests {
 
     #[test]
     fn a_run_of_thirty_seconds_has_several_faults_of_each_kind_on_every_seed() {
-        // 5 s are the default of `labrys test`; the harness has a test that its defaults have every kind.
+        // 5 s is the default of `labrys test`. The harness tests its own defaults.
         for (seed, interval_ms) in (0..200).flat_map(|seed| [(seed, 3_000), (seed, 5_000)]) {
             let schedule = plan(Seed(seed), &config("partition,pause,kill", interval_ms, 30_000));
             for family in ["partition", "pause", "kill"] {
@@ -426,7 +429,7 @@ mod tests {
 
     #[test]
     fn the_plan_of_a_seed_never_changes_between_versions() {
-        // Recorded once: a change here gives every committed seed other faults.
+        // A golden value: if it changes, every committed seed gets other faults.
         let schedule = plan(Seed(42), &config("partition,kill", 4_000, 20_000));
         let describe = |f: &Scheduled| format!("{} {}+{} {:?}", f.id, f.at_ms, f.duration_ms, f.fault);
         let text: Vec<String> = schedule.faults.iter().map(describe).collect();
@@ -453,7 +456,7 @@ mod tests {
         let (kills, pauses) = (of("kill"), of("pause"));
         let shares = [30..100, 100..300, 300..1_000, 1_000..3_001]
             .map(|range| kills.iter().filter(|ms| range.contains(&**ms)).count() * 100 / kills.len());
-        // There is one fault period, so that hardly any fault is shortened.
+        // There is a single fault period, so almost no fault is shortened.
         assert!(kills.len() > 200 && shares.iter().all(|share| (15..35).contains(share)), "{shares:?}");
         assert!(pauses.iter().all(|ms| (1_000..=3_000).contains(ms)), "{pauses:?}");
     }
@@ -478,7 +481,7 @@ mod tests {
         let config = PlanConfig { failover_ms: 300, outage_percent: 30, ..config(names, 0, 30_000) };
         let missing = (0..50).flat_map(|seed| kinds_without_faults(Seed(seed), &config));
         let missing: Vec<_> = missing.filter(|(kind, _)| kind.is_sequence()).collect();
-        // Of 400. Single faults can spend the budget that a sequence has counted on.
+        // Out of 400. Single faults can spend the budget that a sequence relied on.
         assert!(missing.len() <= 4, "{missing:?}");
     }
 
@@ -539,7 +542,7 @@ mod tests {
     fn a_sequence_is_repeated_and_always_complete() {
         let config = config("partition-swizzle", 4_000, 60_000);
         let faults = plan(Seed(3), &config).faults;
-        // All nodes of a swizzle are cut off in its middle; between two of them nobody is.
+        // In the middle of a swizzle all its nodes are isolated; between two swizzles none is.
         let is_alone = |at_ms: u64| {
             faults
                 .iter()
@@ -640,7 +643,7 @@ mod tests {
         }
     }
 
-    /// Whether the millisecond `time_ms` is in a fault period, by definition rather than by the planner's arithmetic.
+    /// An independent definition of the fault periods, to check the planner's arithmetic.
     fn is_in_fault_period(config: &PlanConfig, time_ms: u64) -> bool {
         let in_run = time_ms >= config.fault_free_start_ms
             && time_ms + config.fault_free_end_ms < config.time_limit_ms;
@@ -666,14 +669,14 @@ mod tests {
                 prop_assert!(is_in_fault_period(&config, fault.at_ms + fault.duration_ms - 1), "{fault:?}");
                 prop_assert!(fault.duration_ms <= config.fault_period_ms || config.fault_period_ms == 0);
             }
-            // With a limit on outages, faults of a kind may fit alone and not beside the others, or the other way round.
+            // With an outage budget, a kind may fit alone but not with the others, or vice versa.
             let unlimited = PlanConfig { outage_percent: NO_LIMIT, ..config.clone() };
             let missing = kinds_without_faults(Seed(seed), &unlimited);
             for kind in &config.kinds {
                 let alone = plan(Seed(seed), &PlanConfig { kinds: vec![kind.clone()], ..unlimited.clone() });
                 let is_named = missing.iter().any(|(named, _)| named == kind);
                 prop_assert_eq!(alone.faults.is_empty(), is_named || kind.what() == "none");
-                // A kind of one fault at a time, not a sequence.
+                // Single faults of one kind must not overlap.
                 let window = Window { node_count: 5, duration_ms: 1_000 };
                 if kind.generate(&mut Seed(seed).rng(), window).len() == 1 {
                     for pair in alone.faults.windows(2) {

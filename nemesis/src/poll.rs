@@ -1,22 +1,22 @@
-//! Waiting for a condition, with a deadline: the one place of this crate that reads a clock and sleeps.
+//! Polling with deadlines, and access to the monotonic clock.
 
 use std::time::{Duration, Instant};
 
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-/// How patient the nemesis is.
+/// The timeouts and retry limits of the nemesis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Patience {
-    /// For how long an effect (a process in state `T`, a process gone) is waited for.
+    /// Timeout for an effect to show, e.g. for a process to stop or exit.
     pub settle_ms: u64,
-    /// How often it is looked at.
+    /// Polling interval.
     pub poll_ms: u64,
-    /// How many times everything that is left is undone before it is given up.
+    /// Maximum number of attempts to undo all faults.
     pub undo_attempts: u32,
-    /// How long is waited between two of these times.
+    /// Delay between those attempts.
     pub retry_ms: u64,
-    /// After this everything that is left is not undone once more, however few times it was.
+    /// Deadline for those attempts.
     #[serde(default = "undo_ms")]
     pub undo_ms: u64,
 }
@@ -25,13 +25,13 @@ fn undo_ms() -> u64 {
     Patience::default().undo_ms
 }
 
-/// Now, in microseconds, by a clock that all processes of this machine share and that nobody moves (CLOCK_MONOTONIC).
+/// Returns the time of CLOCK_MONOTONIC, which all processes of the machine share.
 pub(crate) fn machine_us() -> u64 {
     let now = clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from).unwrap_or_default();
     u64::try_from(now.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Waits until that clock says so, but for no longer than `at_most`.
+/// Sleeps until [`machine_us`] reaches `at_us`, but at most for `at_most`.
 #[allow(clippy::disallowed_methods, reason = "waiting is what this module is for")]
 pub(crate) fn wait_until_us(at_us: u64, at_most: Duration) {
     std::thread::sleep(Duration::from_micros(at_us.saturating_sub(machine_us())).min(at_most));
@@ -44,7 +44,7 @@ impl Default for Patience {
 }
 
 impl Patience {
-    /// Calls `condition` until it gives something; `None` if it has not when the time to settle is over. Looks at least once.
+    /// Polls `condition` until it returns a value; `None` after `settle_ms`. Polls at least once.
     #[allow(clippy::disallowed_methods, reason = "waiting is what this module is for")]
     pub(crate) fn wait_for<T, E>(
         &self,
@@ -52,8 +52,8 @@ impl Patience {
     ) -> Result<Option<T>, E> {
         let deadline = Instant::now() + Duration::from_millis(self.settle_ms);
         loop {
-            if let Some(seen) = condition()? {
-                return Ok(Some(seen));
+            if let Some(value) = condition()? {
+                return Ok(Some(value));
             }
             if Instant::now() >= deadline {
                 return Ok(None);
@@ -62,9 +62,9 @@ impl Patience {
         }
     }
 
-    /// Makes attempts at undoing everything until one succeeds, as often and for as long as that is worth it; whether one has.
+    /// Retries `attempt` within the undo limits, and returns whether it succeeded.
     #[allow(clippy::disallowed_methods, reason = "waiting is what this module is for")]
-    pub(crate) fn keep_undoing(&self, mut attempt: impl FnMut() -> bool) -> bool {
+    pub(crate) fn retry_undo(&self, mut attempt: impl FnMut() -> bool) -> bool {
         let deadline = Instant::now() + Duration::from_millis(self.undo_ms);
         for attempts_left in (0..self.undo_attempts.max(1)).rev() {
             if attempt() {

@@ -1,4 +1,4 @@
-//! The lines that the harness and the nemesis process exchange: JSON Lines, a [`Request`], then its [`Outcome`].
+//! The protocol between the harness and the nemesis process: JSON Lines, each [`Request`] followed by its [`Outcome`].
 //!
 //! ```text
 //! {"apply":{"fault_id":0,"resolved":{"kind":"pause","target":["n2"]}}}
@@ -6,7 +6,7 @@
 //! "undo-all"
 //! ```
 //!
-//! Requests are carried out one after another, in the order of the lines. Types only; [`crate::serve`] and
+//! Requests are handled sequentially. This module has only the types; [`crate::serve`] and
 //! [`crate::NemesisClient`] are the two ends.
 
 use std::collections::BTreeMap;
@@ -18,53 +18,53 @@ use crate::evidence::{Evidence, NodeFailure};
 use crate::faults::{Fault, Nodes};
 use crate::host::DaemonSpec;
 
-/// What the nemesis can be asked. The id of a fault is unique in the run, also after the fault has been undone.
+/// A request to the nemesis. Fault ids are never reused within a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "the variants say what the fields are")]
+#[allow(missing_docs, reason = "documented at the variants")]
 pub enum Request {
-    /// Apply a fault and verify that it is there. If it fails on some node, what was applied is undone.
+    /// Applies and verifies a fault. If that fails on any node, it is rolled back.
     Apply { fault_id: u64, resolved: Fault<Nodes> },
-    /// Undo a fault and verify that it is gone. Undoing what is undone already succeeds.
+    /// Undoes a fault and verifies that it is gone. Idempotent.
     Undo { fault_id: u64 },
-    /// Undo everything.
+    /// Undoes all faults.
     UndoAll,
-    /// How to start the daemons of these nodes from now on; other nodes keep theirs. A kill is refused on nodes whose daemon is not known.
+    /// Sets the daemon specifications of these nodes. Kills are refused on nodes without one.
     SetDaemons { daemons: BTreeMap<String, DaemonSpec> },
 }
 
-/// How a request went: what is known of the faults that it was about.
+/// The response to a request: the reports of the faults concerned.
 pub type Outcome = Result<Vec<FaultReport>, Failure>;
 
-/// What is known of a fault: all its evidence so far, and all that went wrong with it.
+/// All evidence and failures of a fault so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultReport {
-    /// Which.
+    /// The fault's id.
     pub fault_id: u64,
-    /// What was seen, from the beginning.
+    /// The accumulated evidence.
     pub evidence: Evidence,
-    /// What went wrong, from the beginning; in a successful answer these are mishaps that were overcome.
+    /// The accumulated failures. In a successful response, they were all recovered from.
     pub failures: Vec<NodeFailure>,
 }
 
-/// A fault that is applied, or may be.
+/// A fault that is, or may be, applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActiveFault {
     /// The fault.
     pub resolved: Fault<Nodes>,
-    /// What is known of it.
+    /// Its evidence and failures.
     pub report: FaultReport,
 }
 
-/// Why a request was not carried out, or not wholly.
+/// A request failed, fully or in part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// For people, in one line.
+    /// A one-line description.
     pub message: String,
-    /// What is known of the faults concerned.
+    /// The reports of the faults concerned.
     pub faults: Vec<FaultReport>,
-    /// The faults concerned that are, or may be, still there. They stay in the journal and are tried again by `undo`,
-    /// `undo-all`, at the end of the nemesis, and by `labrys heal`.
+    /// Ids of the faults that may still be active. They stay in the journal, and are retried by `undo`, by `undo-all`, when the
+    /// nemesis exits, and by `labrys heal`.
     pub left_behind: Vec<u64>,
 }
 

@@ -1,7 +1,7 @@
-//! `schedule.jsonl`: the faults of a run as they were injected, one JSON object per line, in the order in which they ended.
+//! `schedule.jsonl`: the injected faults of a run, one JSON object per line, in the order in which they ended.
 //!
-//! Written by the harness, read by the report, by statistics ("which kinds of faults took effect?") and by replay. A
-//! last line without its newline is a crash's torn write and is dropped; any other malformed line is an error with its number.
+//! The harness writes it; reports, statistics and replays read it. A torn last line is ignored. Any other malformed line is an
+//! error.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -19,23 +19,23 @@ use crate::planner::Scheduled;
 pub struct InjectedFault {
     /// Unique in the run.
     pub id: u64,
-    /// What the plan said; `None` for a fault that was in no plan.
+    /// The planned fault; `None` if it was not planned.
     pub planned: Option<Scheduled>,
-    /// What it was resolved to.
+    /// The resolved fault.
     pub resolved: Fault<Nodes>,
-    /// When its application had been verified, in milliseconds since the start of the run; `None` if it never was.
+    /// When it was verified to be applied, in milliseconds since the start of the run; `None` if never.
     pub applied_at_ms: Option<u64>,
-    /// When it had been verified to be undone; `None` if it never was.
+    /// When it was verified to be undone; `None` if never.
     pub undone_at_ms: Option<u64>,
-    /// It had an effect on the system under test.
+    /// Whether it affected the system under test.
     pub took_effect: bool,
-    /// What was seen.
+    /// Its observations.
     pub evidence: Evidence,
-    /// What went wrong.
+    /// Its error messages.
     pub errors: Vec<String>,
 }
 
-/// Appends to a `schedule.jsonl`. Every fault is in the file, whole, when [`ScheduleWriter::append`] returns.
+/// Appends to a `schedule.jsonl`, without buffering.
 #[derive(Debug)]
 pub struct ScheduleWriter {
     path: PathBuf,
@@ -43,7 +43,7 @@ pub struct ScheduleWriter {
 }
 
 impl ScheduleWriter {
-    /// Opens the file, creating it if there is none.
+    /// Opens or creates the file.
     pub fn open(path: &Path) -> Result<ScheduleWriter, FileError> {
         let file = OpenOptions::new().create(true).append(true).open(path);
         let file = file.map_err(|error| FileError::new(path, error))?;
@@ -60,7 +60,7 @@ impl ScheduleWriter {
 /// Reads a `schedule.jsonl`.
 ///
 /// # Errors
-/// The file cannot be read, or a line that ends with a newline is not an injected fault.
+/// The file is unreadable, or a complete line is malformed.
 pub fn read_schedule(path: &Path) -> Result<Vec<InjectedFault>, FileError> {
     let content = std::fs::read(path).map_err(|error| FileError::new(path, error))?;
     lines::parse_whole(path, &content)
@@ -84,13 +84,13 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_read_back_but_for_a_line_that_was_cut_off() {
+    fn a_schedule_is_read_back_without_a_torn_last_line() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("schedule.jsonl");
         ScheduleWriter::open(&path).unwrap().append(&fault(0)).unwrap();
         ScheduleWriter::open(&path).unwrap().append(&fault(1)).unwrap();
         assert_eq!(read_schedule(&path).unwrap(), [fault(0), fault(1)]);
-        // The end of a writer in the middle of a line.
+        // Simulate a torn write.
         let whole = std::fs::read(&path).unwrap();
         std::fs::write(&path, &whole[..whole.len() - 1]).unwrap();
         assert_eq!(read_schedule(&path).unwrap(), [fault(0)]);

@@ -1,5 +1,4 @@
-//! [`FaultList`]: faults with their times, as a person writes them in a campaign, and as they are taken from the record of a run to be
-//! replayed, on real nodes or in the simulator.
+//! [`FaultList`]: an explicit schedule of faults, written by hand or taken from a recorded run, for real nodes or the simulator.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,27 +12,27 @@ use crate::record::{InjectedFault, read_schedule};
 use crate::target::Target;
 use crate::trigger::{Condition, Happening, Trigger};
 
-/// A fault with its time.
+/// A fault with its timing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct TimedFault {
-    /// When it begins, in milliseconds since the start of the run.
+    /// Start time, in milliseconds since the start of the run.
     pub at_ms: u64,
-    /// How long it lasts, in milliseconds.
+    /// Duration, in milliseconds.
     pub duration_ms: u64,
-    /// It begins when this has happened since then.
+    /// Delays the start until this event occurs after `at_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Happening>,
-    /// It is there while this is so from then on.
+    /// Keeps the fault active while this condition holds after `at_ms`.
     #[serde(default, rename = "while", skip_serializing_if = "Option::is_none")]
     pub during: Option<Condition>,
-    /// What it is.
+    /// The fault.
     #[serde(flatten)]
     pub fault: Fault,
 }
 
 impl TimedFault {
-    /// A fault that waits for nothing but its time.
+    /// Creates a fault without a trigger.
     pub fn at(at_ms: u64, duration_ms: u64, fault: Fault) -> TimedFault {
         TimedFault { at_ms, duration_ms, after: None, during: None, fault }
     }
@@ -43,7 +42,7 @@ impl TimedFault {
     }
 }
 
-/// Without its number, which is its place in a list. A list has no sequences: resolve their steps first.
+/// Drops the id, which a list implies by position. Lists have no sequences, so resolve their steps first.
 impl From<Scheduled> for TimedFault {
     fn from(planned: Scheduled) -> TimedFault {
         let (after, during) = match planned.trigger {
@@ -56,7 +55,7 @@ impl From<Scheduled> for TimedFault {
     }
 }
 
-/// The faults of a run, instead of planned ones. In TOML:
+/// An explicit list of faults, used instead of a plan. In TOML:
 ///
 /// ```toml
 /// faults = [
@@ -75,14 +74,13 @@ struct File {
 }
 
 impl FaultList {
-    /// Reads the faults of a file: of a run's `schedule.jsonl` those that struck, when and whom they did; of any TOML file its
-    /// `faults`.
+    /// Reads the applied faults of a run's `schedule.jsonl`, or the `faults` of a TOML file.
     ///
     /// # Errors
-    /// The file cannot be read, or has no list of faults.
+    /// The file is unreadable or has no list of faults.
     pub fn read(path: &Path) -> Result<FaultList, FileError> {
         if path.extension().is_some_and(|extension| extension == "jsonl") {
-            return Ok(FaultList::of_record(read_schedule(path)?));
+            return Ok(FaultList::from_record(read_schedule(path)?));
         }
         let text = std::fs::read_to_string(path).map_err(|error| FileError::new(path, error))?;
         let file: File = toml::from_str(&text).map_err(|error| {
@@ -93,8 +91,8 @@ impl FaultList {
         Ok(file.faults)
     }
 
-    /// The faults of a run as they struck: when, for how long, and whom. Those that were never applied are left out.
-    fn of_record(faults: Vec<InjectedFault>) -> FaultList {
+    /// Converts recorded faults, with their actual times and nodes. Skips those that were never applied.
+    fn from_record(faults: Vec<InjectedFault>) -> FaultList {
         let timed = faults.into_iter().filter_map(|fault| {
             let at_ms = fault.applied_at_ms?;
             let planned_ms = fault.planned.as_ref().map_or(1, |planned| planned.duration_ms);
@@ -102,45 +100,45 @@ impl FaultList {
                 fault.undone_at_ms.map_or(planned_ms, |undone_ms| undone_ms.saturating_sub(at_ms));
             Some(TimedFault::at(at_ms, duration_ms, fault.resolved.into()))
         });
-        // They ended in another order.
+        // The record is ordered by end time.
         let mut timed: Vec<TimedFault> = timed.collect();
         timed.sort_by_key(|timed| timed.at_ms);
         FaultList(timed)
     }
 
-    /// What is wrong with the first fault that cannot be carried out as it says: which one, which field, and what would be right.
+    /// Returns a message for the first invalid fault, with its position and field.
     pub fn first_out_of_range(&self) -> Option<String> {
         let problem = |(position, timed): (usize, &TimedFault)| {
-            let problem = timed.fault.out_of_range().or_else(|| self.waits_in_vain(position, timed))?;
+            let problem = timed.fault.out_of_range().or_else(|| self.invalid_trigger(position, timed))?;
             Some(format!("fault {position} ({} at {} ms): {problem}", timed.fault.family(), timed.at_ms))
         };
         (1..).zip(&self.0).find_map(problem)
     }
 
-    /// Why what a fault waits for cannot come.
-    fn waits_in_vain(&self, position: usize, timed: &TimedFault) -> Option<String> {
+    /// Returns why a fault's trigger is invalid, if it is.
+    fn invalid_trigger(&self, position: usize, timed: &TimedFault) -> Option<String> {
         if timed.after.is_some() && timed.during.is_some() {
-            return Some("after, while: a fault waits for one of them only".to_owned());
+            return Some("after, while: a fault can have only one of them".to_owned());
         }
         let (Happening::FaultApplied(other) | Happening::FaultUndone(other)) = timed.after? else {
             return None;
         };
-        let is_there = usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
-        (!is_there).then(|| format!("after: fault {other} is not another one of the {}", self.0.len()))
+        let exists = usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
+        (!exists).then(|| format!("after: fault {other} is not another one of the {}", self.0.len()))
     }
 
-    /// The families of these faults.
+    /// Returns the families of the faults.
     pub fn families(&self) -> BTreeSet<Family> {
         self.0.iter().map(|timed| timed.fault.family()).collect()
     }
 
-    /// The largest number of a node in a target; 0 if there is none.
+    /// Returns the largest node number in any target; 0 if there is none.
     pub fn largest_number(&self) -> usize {
         let numbers = self.0.iter().filter_map(|timed| Some(timed.fault.target()?.largest_number()));
         numbers.max().unwrap_or(0)
     }
 
-    /// The nodes that are named, in order; symbolic targets (`leader`) and clients name nobody.
+    /// Returns the explicitly named nodes. Symbolic targets and clients are not included.
     pub fn named_nodes(&self) -> BTreeSet<&str> {
         let mut nodes = BTreeSet::new();
         for timed in &self.0 {
@@ -155,14 +153,14 @@ impl FaultList {
     }
 }
 
-/// In order of time; each has for its number its place in the list, from 1. The numbers decide about what happens at the same time.
+/// Sorts by time. Each fault's id is its position in the list, from 1, and breaks ties.
 impl From<FaultList> for Schedule {
     fn from(FaultList(timed): FaultList) -> Schedule {
         let number = |(place, timed): (u64, TimedFault)| Scheduled {
             id: place,
             trigger: timed.trigger(),
             at_ms: timed.at_ms,
-            // What ends comes before what begins: a fault of no length would be undone before it is applied.
+            // At equal times, ends precede starts, so a zero-length fault would be undone before it is applied.
             duration_ms: timed.duration_ms.max(1),
             fault: timed.fault,
             sequence_at_ms: None,
@@ -189,7 +187,7 @@ mod tests {
         ])
     }
 
-    /// Every form that a plan can have, once; what is read is written again word for word.
+    /// Has every form of a fault once, and must round-trip exactly.
     const PLAN: &str = r#"[[faults]]
 at-ms = 100
 duration-ms = 50
@@ -276,7 +274,7 @@ drift-percent = -50
             evidence: Evidence::default(),
             errors: Vec::new(),
         };
-        let replayed = FaultList::of_record(vec![injected(None), injected(Some(900))]);
+        let replayed = FaultList::from_record(vec![injected(None), injected(Some(900))]);
         assert_eq!(replayed.0, list().0[..1]);
     }
 

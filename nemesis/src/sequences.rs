@@ -1,14 +1,13 @@
-//! Kinds whose fault is a sequence of faults.
+//! Fault kinds that generate a sequence of faults.
 //!
-//! A kind has *windows*, in which the planner lets it work; between them it rests. In a window one of these kinds has several
-//! faults, each at an offset from its beginning and with a duration of its own. Whom they hit is often decided here, by the
-//! nodes' numbers ([`Target::Numbers`]), so that all faults of a window hit the same ones. The numbers count from the node that leads when the
-//! window begins. That one is also the [`Target::Leader`] of all its faults. Other targets are decided for each fault again, when it is applied.
+//! Each fault of a sequence has an offset and a duration within the kind's *window*. Nodes are usually chosen here by number
+//! ([`Target::Numbers`]), so that all steps hit the same ones. Numbers count from the node that leads at the start of the window,
+//! which is also the [`Target::Leader`] of all steps. Other targets are resolved anew for each step.
 //!
-//! Pure: random stream and window in, faults out; empty if there is no such sequence in a cluster of this size.
+//! Generators are pure, and return nothing if the cluster is too small.
 //!
-//! Invariants (property-tested): the faults are in order of their offsets, each lasts, and all end within the window; there are at
-//! most [`MOST_IN_A_WINDOW`].
+//! Invariants (property-tested): faults are sorted by offset, have a positive duration, and end within the window. There are at
+//! most [`MAX_STEPS`].
 
 use labrys_seed::Rng;
 use rand::Rng as _;
@@ -18,36 +17,36 @@ use crate::faults::{ClockChange, DiskFault, Fault, MembershipChange, PartitionSh
 use crate::resolve::largest_minority;
 use crate::target::Target;
 
-/// No sequence has more faults than this.
-const MOST_IN_A_WINDOW: u64 = 100;
+/// Maximum number of faults in a sequence.
+const MAX_STEPS: u64 = 100;
 
-/// What a sequence is made for.
+/// The parameters of a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// How many nodes the cluster has; at least 1.
+    /// Size of the cluster; at least 1.
     pub node_count: usize,
-    /// How long the kind is at work, in milliseconds; at least 1.
+    /// Length of the window; at least 1.
     pub duration_ms: u64,
 }
 
-/// A fault at its place in a window.
+/// A fault with its timing within a window.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
-    /// When it begins, in milliseconds since the beginning of the window.
+pub struct SequenceStep {
+    /// Start time, relative to the window.
     pub offset_ms: u64,
-    /// How long it lasts, in milliseconds.
+    /// Duration.
     pub duration_ms: u64,
-    /// What it is.
+    /// The fault.
     pub fault: Fault,
 }
 
-/// A random set of nodes is isolated one by one in the first half of the window, and let back one by one in the second half, in
-/// another order ("swizzle-clogging": Zhou et al., *FoundationDB*, SIGMOD 2021, section 4).
-pub(crate) fn swizzle(rng: &mut Rng, window: Window) -> Vec<Part> {
+/// Isolates random nodes one by one in the first half of the window, and reconnects them in another order in the second half
+/// ("swizzle-clogging": Zhou et al., *FoundationDB*, SIGMOD 2021, section 4).
+pub(crate) fn swizzle(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     if window.node_count < 2 {
         return Vec::new();
     }
-    let nodes = some_numbers(rng, 2..=window.node_count, window.node_count);
+    let nodes = random_nodes(rng, 2..=window.node_count, window.node_count);
     let mut returns: Vec<usize> = (0..nodes.len()).collect();
     returns.shuffle(rng);
     if returns.is_sorted() {
@@ -59,29 +58,28 @@ pub(crate) fn swizzle(rng: &mut Rng, window: Window) -> Vec<Part> {
         let offset_ms = step(position);
         let ends_ms = window.duration_ms - half_ms + step(return_position + 1);
         let shape = PartitionShape::Apart(Target::Numbers(vec![*node]));
-        Part { offset_ms, duration_ms: ends_ms - offset_ms, fault: Fault::partition(shape) }
+        SequenceStep { offset_ms, duration_ms: ends_ms - offset_ms, fault: Fault::partition(shape) }
     });
     parts.collect()
 }
 
-/// The same nodes, at most half of them, are apart from the others half of the time.
-pub(crate) fn flapping(rng: &mut Rng, window: Window) -> Vec<Part> {
+/// Repeatedly partitions the same nodes, at most half of the cluster, for half of the time.
+pub(crate) fn flapping(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     if window.node_count < 2 {
         return Vec::new();
     }
-    let nodes = some_numbers(rng, 1..=window.node_count / 2, window.node_count);
+    let nodes = random_nodes(rng, 1..=window.node_count / 2, window.node_count);
     let half_ms = rng.random_range(50..=400);
     let fault = Fault::partition(PartitionShape::Apart(Target::Numbers(nodes)));
-    beats(window, 2 * half_ms)
-        .map(|(offset_ms, beat_ms)| part(offset_ms, beat_ms.div_ceil(2), fault.clone()))
+    periods(window, 2 * half_ms)
+        .map(|(offset_ms, period_ms)| part(offset_ms, period_ms.div_ceil(2), fault.clone()))
         .collect()
 }
 
-/// Every node goes and comes back, one after the other, in random order; each is down for half of its turn, so that it has as long to
-/// catch up before the next one goes.
-pub(crate) fn rolling_restart(rng: &mut Rng, window: Window) -> Vec<Part> {
+/// Kills and restarts every node in random order. Each is down for half of its turn, and has the other half to catch up.
+pub(crate) fn rolling_restart(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let count = window.node_count as u64;
-    let nodes = some_numbers(rng, window.node_count..=window.node_count, window.node_count);
+    let nodes = random_nodes(rng, window.node_count..=window.node_count, window.node_count);
     let turns = nodes.into_iter().zip(0..).map(|(node, turn): (usize, u64)| {
         let (from_ms, until_ms) =
             (window.duration_ms * turn / count, window.duration_ms * (turn + 1) / count);
@@ -91,21 +89,21 @@ pub(crate) fn rolling_restart(rng: &mut Rng, window: Window) -> Vec<Part> {
     turns.filter(|part| part.offset_ms + part.duration_ms <= window.duration_ms).collect()
 }
 
-/// The same nodes, at most a minority, die again and again. They are up for a random time each time, between the time that a process takes to
-/// start and one in which it takes part in an election.
-pub(crate) fn crash_loop(rng: &mut Rng, window: Window) -> Vec<Part> {
-    let nodes = some_numbers(rng, 1..=largest_minority(window.node_count), window.node_count);
-    let beat_ms = rng.random_range(150..=900);
+/// Repeatedly kills the same nodes, at most a minority. The period is random, from about a start-up time to long enough for an
+/// election.
+pub(crate) fn crash_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
+    let nodes = random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count);
+    let period_ms = rng.random_range(150..=900);
     let fault = Fault::Kill { target: Target::Numbers(nodes) };
-    // Down as briefly as a supervisor that starts at once what has died.
-    beats(window, beat_ms)
-        .map(|(offset_ms, beat_ms)| part(offset_ms, (beat_ms / 10).max(1), fault.clone()))
+    // Restart quickly, as a process supervisor would.
+    periods(window, period_ms)
+        .map(|(offset_ms, period_ms)| part(offset_ms, (period_ms / 10).max(1), fault.clone()))
         .collect()
 }
 
-/// The leader is down for a while, so that the others elect. What they promise then must be on their disks: some are killed and started again
-/// at once. The moment of the election is not known here, so that happens several times, at any moments of the window.
-pub(crate) fn kills_in_election(rng: &mut Rng, window: Window) -> Vec<Part> {
+/// Kills the leader to force an election, and briefly kills other nodes meanwhile, to test that votes are durable. The time of
+/// the election is unknown, so there are several kills at random times.
+pub(crate) fn kills_in_election(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let brief_ms = (window.duration_ms / 20).max(1);
     let leader = Fault::Kill { target: Target::Leader };
     let mut parts = vec![part(0, window.duration_ms.div_ceil(2), leader)];
@@ -119,8 +117,9 @@ pub(crate) fn kills_in_election(rng: &mut Rng, window: Window) -> Vec<Part> {
     parts
 }
 
-/// The leader is paused and cut off, and continues while it is still cut off. It has requests to answer then, and no news of its successor.
-pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<Part> {
+/// Pauses and isolates the leader, and resumes it while it is still isolated. It then has pending requests and does not know
+/// about its successor.
+pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<SequenceStep> {
     if window.node_count < 2 {
         return Vec::new();
     }
@@ -131,13 +130,13 @@ pub(crate) fn partitioned_pause(_: &mut Rng, window: Window) -> Vec<Part> {
     ]
 }
 
-/// A minority loses power and falls behind; the others follow in the middle of slow syncs. The smallest majority that has all of the first ones
-/// comes back early. So what was acknowledged must be on the disk of the one or two others in it. Only their disks are slow: whether they
-/// lead or follow, they are then the last to sync.
-pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
+/// Cuts the power of a minority, which falls behind, and then of the others during slow syncs. The smallest majority that
+/// includes the first group restarts early, so acknowledged writes must be durable on its one or two other members. Only their
+/// disks are slow, which makes them the last to sync, whether they lead or follow.
+pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let Window { node_count, duration_ms } = window;
     let mut nodes = leader_first(rng, node_count);
-    // The leader stays to the end: an election would leave too little time for writes.
+    // The leader is not in the first group: an election would leave too little time for writes.
     nodes.swap(0, if rng.random() { node_count / 2 } else { node_count - 1 });
     let (majority, last) = nodes.split_at(node_count / 2 + 1);
     let (first, next) = majority.split_at((node_count - 1) / 2);
@@ -150,9 +149,9 @@ pub(crate) fn staggered_power_cut(rng: &mut Rng, window: Window) -> Vec<Part> {
     std::iter::once(part(0, back_ms, slow)).chain(cuts).collect()
 }
 
-/// All nodes lose power in the middle of slow syncs, and keep any sectors of their last writes. With fast syncs, a write is seldom on its way, and
-/// too small to be torn.
-pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<Part> {
+/// Cuts the power of all nodes during slow syncs, keeping random sectors of their last writes. With fast syncs, writes are rarely
+/// in flight and too small to tear.
+pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let (cut_ms, down_ms) = (window.duration_ms / 3, window.duration_ms.div_ceil(10));
     vec![
         part(0, cut_ms + down_ms, slow_syncs(Target::All, window)),
@@ -160,30 +159,30 @@ pub(crate) fn power_cut_in_syncs(_: &mut Rng, window: Window) -> Vec<Part> {
     ]
 }
 
-/// The same nodes, at most a minority, have slow syncs and lose power again and again. The others go on at full speed. So these come back behind
-/// them each time, and lose power after a few syncs: while they repair their files, catch up, or receive a snapshot.
-pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<Part> {
+/// Repeatedly cuts the power of the same nodes, at most a minority, which have slow syncs. The others run at full speed, so these
+/// nodes restart behind and lose power after a few syncs: during recovery, catch-up or a snapshot transfer.
+pub(crate) fn power_cut_loop(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let target =
-        Target::Numbers(some_numbers(rng, 1..=largest_minority(window.node_count), window.node_count));
+        Target::Numbers(random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count));
     let sync_ms = (window.duration_ms / 27).clamp(20, 300);
     let slow = Fault::Disk { target: target.clone(), fault: DiskFault::SlowSyncMs(sync_ms) };
     let cut = Fault::PowerCut { target, loss: PowerLoss::Reordered };
     let (mut parts, mut offset_ms) = (vec![part(0, window.duration_ms, slow)], 0);
-    while offset_ms < window.duration_ms && parts.len() < MOST_IN_A_WINDOW as usize {
+    while offset_ms < window.duration_ms && parts.len() < MAX_STEPS as usize {
         let down_ms = (2 * sync_ms).min(window.duration_ms - offset_ms);
         parts.push(part(offset_ms, down_ms, cut.clone()));
-        // A start alone takes several syncs.
+        // Start-up alone takes several syncs.
         offset_ms += down_ms + rng.random_range(4 * sync_ms..=9 * sync_ms);
     }
     parts
 }
 
-/// The disks of a minority fail for a moment. The nodes have time to write more, and then lose power. One that has ignored the error works on from its
-/// memory; what it has left on the disk shows only if it starts before a snapshot replaces that (Rebello and others, *Can Applications Recover from fsync
-/// Failures?*, ATC 2020).
-pub(crate) fn power_cut_after_error(rng: &mut Rng, window: Window) -> Vec<Part> {
+/// Injects a brief disk error on a minority, lets the nodes write more, and cuts their power. A node that ignored the error
+/// continues from memory, so the damage shows only if it restarts before a snapshot replaces it (Rebello et al., *Can
+/// Applications Recover from fsync Failures?*, ATC 2020).
+pub(crate) fn power_cut_after_error(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     let target =
-        Target::Numbers(some_numbers(rng, 1..=largest_minority(window.node_count), window.node_count));
+        Target::Numbers(random_nodes(rng, 1..=largest_minority(window.node_count), window.node_count));
     let fault = if rng.random() { DiskFault::Full } else { DiskFault::SyncFails };
     let step_ms = window.duration_ms.div_ceil(16);
     vec![
@@ -192,29 +191,33 @@ pub(crate) fn power_cut_after_error(rng: &mut Rng, window: Window) -> Vec<Part> 
     ]
 }
 
-/// So slow that many writes wait for each sync, and so fast that a third of the window has several.
+/// Returns a sync delay long enough that writes queue up, and short enough for several syncs in a third of the window.
 fn slow_syncs(target: Target, window: Window) -> Fault {
     Fault::Disk { target, fault: DiskFault::SlowSyncMs((window.duration_ms / 10).clamp(5, 300)) }
 }
 
-/// A change of the members or of the leader that some nodes do not learn of (Ongaro, *Consensus: Bridging Theory and Practice*, 2014, sections
-/// 3.10, 4.1 and 4.2.3). Undoing the change needs a majority, so it comes after the partition.
-pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
+/// Changes the membership or the leader while some nodes cannot learn of it (Ongaro, *Consensus: Bridging Theory and Practice*,
+/// 2014, sections 3.10, 4.1 and 4.2.3). Undoing the change needs a majority, so the partition heals first.
+pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
     use MembershipChange::{Remove, Transfer};
     if window.node_count < 3 {
         return Vec::new();
     }
     let nodes = leader_first(rng, window.node_count);
-    let most = largest_minority(window.node_count);
+    let minority_size = largest_minority(window.node_count);
     let numbers = |range: std::ops::Range<usize>| Target::Numbers(nodes[range].to_vec());
-    // Most ways to two majorities need two nodes that are removed.
-    let ways = if most > 1 { 5 } else { 2 };
-    let (shape, target, change) = match rng.random_range(0..ways) {
+    // Most scenarios with two disjoint majorities need two removed nodes.
+    let scenarios = if minority_size > 1 { 5 } else { 2 };
+    let (shape, target, change) = match rng.random_range(0..scenarios) {
         0 => (PartitionShape::InboundData(Target::Leader), numbers(1..2), Transfer),
-        1 | 2 if most > 1 => return restart_among_removed(&nodes, window),
+        1 | 2 if minority_size > 1 => return restart_among_removed(&nodes, window),
         1 => (PartitionShape::Apart(numbers(1..2)), numbers(1..2), Remove),
-        // A leader in a minority is asked to remove as many of the others: its side would then be a majority.
-        _ => (PartitionShape::Apart(numbers(0..most)), numbers(most..2 * most), Remove),
+        // Ask a leader in a minority to remove as many other nodes, which would make its side a majority.
+        _ => (
+            PartitionShape::Apart(numbers(0..minority_size)),
+            numbers(minority_size..2 * minority_size),
+            Remove,
+        ),
     };
     vec![
         part(0, window.duration_ms - window.duration_ms / 4, Fault::partition(shape)),
@@ -222,13 +225,14 @@ pub(crate) fn partitioned_change(rng: &mut Rng, window: Window) -> Vec<Part> {
     ]
 }
 
-/// A minority is removed while it is cut off. Then just enough members for a majority of the old configuration join it, and are started again:
-/// they know the removal from their logs alone, and must go by it (Ongaro 2014, section 4.1). The first of `nodes` stays on the other side.
-fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<Part> {
-    let (duration_ms, most) = (window.duration_ms, largest_minority(window.node_count));
+/// Removes a partitioned minority. Then just enough members for a majority of the old configuration join that side and are
+/// restarted. They know of the removal only from their logs, and must obey it (Ongaro 2014, section 4.1). `nodes[0]` stays on the
+/// other side.
+fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<SequenceStep> {
+    let (duration_ms, minority_size) = (window.duration_ms, largest_minority(window.node_count));
     let numbers = |nodes: &[usize]| Target::Numbers(nodes.to_vec());
     let (others, majority) = nodes.split_at((nodes.len() - 1) / 2);
-    let (removed, restarted) = majority.split_at(most);
+    let (removed, restarted) = majority.split_at(minority_size);
     let (join_ms, brief_ms) = (duration_ms / 3, duration_ms.div_ceil(10));
     let apart = |nodes: &[usize]| Fault::partition(PartitionShape::Apart(numbers(nodes)));
     vec![
@@ -243,60 +247,60 @@ fn restart_among_removed(nodes: &[usize], window: Window) -> Vec<Part> {
     ]
 }
 
-/// The leader is cut off while its clock has almost stopped, as that of a virtual machine may. Its timeouts then come long after those of the
-/// others: until then, only its messages can tell it that it may have a successor.
-pub(crate) fn partitioned_slow_clock(_: &mut Rng, window: Window) -> Vec<Part> {
+/// Isolates the leader while its clock has almost stopped, as can happen in a virtual machine. Its timeouts then fire long after
+/// the others', so only messages can tell it about a successor.
+pub(crate) fn partitioned_slow_clock(_: &mut Rng, window: Window) -> Vec<SequenceStep> {
     if window.node_count < 2 {
         return Vec::new();
     }
-    // At a twentieth of its speed, even the next heartbeat often came before the successor.
+    // At a twentieth of the normal rate, its next heartbeat often still preceded the successor.
     let slow = Fault::Clock { target: Target::Leader, change: ClockChange::DriftPercent(-99) };
     // Long enough for an election and some operations.
     let duration_ms = window.duration_ms - window.duration_ms / 3;
     vec![part(0, duration_ms, slow), part(0, duration_ms, Fault::partition(PartitionShape::Leader))]
 }
 
-/// The same clocks gain and lose the same by turns. A clock never runs back, so this is as far as it can be shaken.
-pub(crate) fn strobe(rng: &mut Rng, window: Window) -> Vec<Part> {
-    let nodes = some_numbers(rng, 1..=window.node_count, window.node_count);
+/// Makes the same clocks alternately gain and lose equal amounts. Clocks never step back, so this is the closest to a strobe.
+pub(crate) fn strobe(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
+    let nodes = random_nodes(rng, 1..=window.node_count, window.node_count);
     let percent = rng.random_range(50..=95);
     let half_ms = rng.random_range(50..=400);
     let change = |percent| Fault::Clock {
         target: Target::Numbers(nodes.clone()),
         change: ClockChange::DriftPercent(percent),
     };
-    let turns = beats(window, 2 * half_ms).flat_map(|(offset_ms, beat_ms)| {
-        let gains_ms = beat_ms / 2;
+    let turns = periods(window, 2 * half_ms).flat_map(|(offset_ms, period_ms)| {
+        let gains_ms = period_ms / 2;
         [
             part(offset_ms, gains_ms, change(percent)),
-            part(offset_ms + gains_ms, beat_ms - gains_ms, change(-percent)),
+            part(offset_ms + gains_ms, period_ms - gains_ms, change(-percent)),
         ]
     });
     turns.filter(|part| part.duration_ms > 0).collect()
 }
 
-/// The whole beats of a window, each with its offset and length: of `beat_ms`, or longer where there would be too many; one
-/// beat is as long as the window if that is shorter.
-fn beats(window: Window, beat_ms: u64) -> impl Iterator<Item = (u64, u64)> {
-    // Two faults a beat.
-    let shortest_ms = window.duration_ms.div_ceil(MOST_IN_A_WINDOW / 2);
-    let beat_ms = beat_ms.max(shortest_ms).clamp(1, window.duration_ms.max(1));
-    (0..window.duration_ms / beat_ms).map(move |number| (number * beat_ms, beat_ms))
+/// Divides a window into whole periods, as `(offset, length)`. They are longer than `period_ms` if there would be too many, and no
+/// longer than the window.
+fn periods(window: Window, period_ms: u64) -> impl Iterator<Item = (u64, u64)> {
+    // Up to two faults per period.
+    let shortest_ms = window.duration_ms.div_ceil(MAX_STEPS / 2);
+    let period_ms = period_ms.max(shortest_ms).clamp(1, window.duration_ms.max(1));
+    (0..window.duration_ms / period_ms).map(move |number| (number * period_ms, period_ms))
 }
 
-fn part(offset_ms: u64, duration_ms: u64, fault: Fault) -> Part {
-    Part { offset_ms, duration_ms, fault }
+fn part(offset_ms: u64, duration_ms: u64, fault: Fault) -> SequenceStep {
+    SequenceStep { offset_ms, duration_ms, fault }
 }
 
-/// The numbers of all nodes: that of the leader, then the others in random order.
+/// Returns all node numbers: the leader's, then the others in random order.
 fn leader_first(rng: &mut Rng, node_count: usize) -> Vec<usize> {
     let mut numbers: Vec<usize> = (1..=node_count).collect();
     numbers[1..].shuffle(rng);
     numbers
 }
 
-/// The numbers of some random nodes, from 1, in random order.
-fn some_numbers(rng: &mut Rng, how_many: std::ops::RangeInclusive<usize>, node_count: usize) -> Vec<usize> {
+/// Returns the 1-based numbers of some random nodes, in random order.
+fn random_nodes(rng: &mut Rng, how_many: std::ops::RangeInclusive<usize>, node_count: usize) -> Vec<usize> {
     let mut numbers: Vec<usize> = (1..=node_count).collect();
     numbers.shuffle(rng);
     numbers.truncate(rng.random_range(how_many));
@@ -312,7 +316,7 @@ mod tests {
     use crate::faults::PlannedCut;
     use crate::kinds::{Generate, rows};
 
-    fn sequences() -> impl Iterator<Item = (&'static str, fn(&mut Rng, Window) -> Vec<Part>)> {
+    fn sequences() -> impl Iterator<Item = (&'static str, fn(&mut Rng, Window) -> Vec<SequenceStep>)> {
         rows().filter_map(|row| match row.generate {
             Generate::Sequence(generate) => Some((row.name, generate)),
             Generate::One(_) => None,
@@ -326,7 +330,7 @@ mod tests {
         ) {
             for (name, generate) in sequences() {
                 let parts = generate(&mut Seed(seed).rng(), Window { node_count, duration_ms });
-                prop_assert!(parts.len() as u64 <= MOST_IN_A_WINDOW, "{name}: {}", parts.len());
+                prop_assert!(parts.len() as u64 <= MAX_STEPS, "{name}: {}", parts.len());
                 prop_assert!(parts.is_sorted_by_key(|part| part.offset_ms), "{name}");
                 for part in parts {
                     prop_assert!(part.duration_ms > 0, "{name}: {part:?}");
@@ -340,7 +344,7 @@ mod tests {
             seed in any::<u64>(), node_count in 2..10_usize
         ) {
             let parts = swizzle(&mut Seed(seed).rng(), Window { node_count, duration_ms: 10_000 });
-            let node = |part: &Part| match &part.fault {
+            let node = |part: &SequenceStep| match &part.fault {
                 Fault::Partition(PlannedCut { shape: PartitionShape::Apart(Target::Numbers(numbers)) }) => numbers.clone(),
                 other => panic!("{other:?}"),
             };
@@ -353,7 +357,7 @@ mod tests {
             sorted.sort();
             sorted.dedup();
             prop_assert_eq!(sorted.len(), parts.len());
-            // All are cut off at the same time, in between.
+            // All of them are isolated in the middle of the window.
             prop_assert!(parts.iter().all(|part| part.offset_ms < 5_000 && part.offset_ms + part.duration_ms > 5_000));
         }
 
@@ -418,7 +422,7 @@ mod tests {
         fn removed_nodes_and_restarted_ones_are_the_smallest_majority_and_never_reach_the_others(node_count in 5..10_usize) {
             let nodes: Vec<usize> = (1..=node_count).collect();
             let parts = restart_among_removed(&nodes, Window { node_count, duration_ms: 6_000 });
-            let numbers = |part: &Part| match part.fault.target() {
+            let numbers = |part: &SequenceStep| match part.fault.target() {
                 Some(Target::Numbers(numbers)) => numbers.clone(),
                 other => panic!("{other:?}"),
             };

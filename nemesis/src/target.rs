@@ -1,4 +1,4 @@
-//! [`Target`]: whom a fault is aimed at, symbolically, and how a person writes that.
+//! [`Target`]: a symbolic selection of nodes, and its syntax.
 //!
 //! ```text
 //! target   = part { ("+" | "&" | "without") part }      from left to right
@@ -7,20 +7,20 @@
 //! word     = quantity | "leader" | "followers" | "not-leader" | "primaries"
 //! ```
 //!
-//! `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third node). What each means is told at
-//! [`crate::resolve`], which decides at the moment of the fault.
+//! `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third node).
+//! [`crate::resolve`] defines their meaning.
 //!
-//! In files, what is nothing but names or numbers is also written `{ named = ["n1"] }` and `{ numbers = [1] }`.
+//! In files, a plain list of names or numbers can also be written as `{ named = ["n1"] }` and `{ numbers = [1] }`.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Which nodes a fault is aimed at; decided at the moment of the fault.
+/// The nodes that a fault hits, described symbolically and resolved when it starts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(into = "Written", try_from = "Written")]
-#[allow(missing_docs, reason = "they are told at `resolve`")]
+#[serde(into = "RawTarget", try_from = "RawTarget")]
+#[allow(missing_docs, reason = "documented at `resolve`")]
 pub enum Target {
     One,
     Minority,
@@ -31,17 +31,17 @@ pub enum Target {
     NotLeader,
     Primaries,
     Named(Vec<String>),
-    /// Those with these numbers, counted from 1, in the order in which people list them; in a sequence, from its leader on.
+    /// Nodes by 1-based position. In a sequence, positions count from its leader.
     Numbers(Vec<usize>),
-    /// So many random ones of some.
+    /// A random subset of a target.
     Of(Quantity, Box<Target>),
-    /// What two targets make together.
+    /// A set operation on two targets.
     Combined(Box<Target>, Operator, Box<Target>),
 }
 
-/// How many of some nodes. A minority and a majority are those of the cluster: as many of the given nodes as make one.
+/// The size of a subset. Minority and majority are relative to the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[allow(missing_docs, reason = "the names say what they are")]
+#[allow(missing_docs, reason = "self-explanatory variants")]
 pub enum Quantity {
     One,
     Minority,
@@ -49,9 +49,9 @@ pub enum Quantity {
     All,
 }
 
-/// How two targets are combined.
+/// A set operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[allow(missing_docs, reason = "they are those of sets")]
+#[allow(missing_docs, reason = "the usual set operations")]
 pub enum Operator {
     Union,
     Intersection,
@@ -79,18 +79,18 @@ const QUANTITIES: [(&str, Quantity); 4] = [
 const OPERATORS: [(&str, Operator); 3] =
     [("+", Operator::Union), ("&", Operator::Intersection), ("without", Operator::Without)];
 
-/// Whether a node must not be called so, because the word has a meaning of its own where faults are aimed.
+/// Returns whether `name` is a keyword of targets, and therefore not allowed as a node name.
 pub fn is_reserved(name: &str) -> bool {
     WORDS.iter().any(|(word, _)| *word == name)
         || OPERATORS.iter().any(|(word, _)| *word == name)
         || ["of", crate::faults::CLIENTS].contains(&name)
 }
 
-/// No target has more parts in parentheses within each other.
-const DEEPEST: usize = 20;
+/// Maximum nesting depth.
+const MAX_DEPTH: usize = 20;
 
 impl Target {
-    /// The names in it, in order.
+    /// Returns the node names in the target, in order.
     pub fn names(&self) -> Vec<&str> {
         match self {
             Target::Named(names) => names.iter().map(String::as_str).collect(),
@@ -100,7 +100,7 @@ impl Target {
         }
     }
 
-    /// The largest number in it; 0 if there is none.
+    /// Returns the largest node number in the target; 0 if there is none.
     pub fn largest_number(&self) -> usize {
         match self {
             Target::Numbers(numbers) => numbers.iter().copied().max().unwrap_or(0),
@@ -110,7 +110,7 @@ impl Target {
         }
     }
 
-    /// Whether it is so written that it cannot be anybody.
+    /// Returns whether the target is trivially empty.
     pub fn selects_no_node(&self) -> bool {
         match self {
             Target::Named(names) => names.is_empty(),
@@ -120,7 +120,7 @@ impl Target {
         }
     }
 
-    /// Whether it needs parentheses where one part is expected.
+    /// Returns whether it needs parentheses as an operand.
     fn is_composite(&self) -> bool {
         match self {
             Target::Named(names) => names.len() != 1,
@@ -176,20 +176,20 @@ impl FromStr for Target {
     }
 }
 
-/// Words, operators and parentheses, the last one first.
+/// Splits the text into tokens, in reverse order.
 fn tokens_of(text: &str) -> Result<Vec<String>, String> {
     let mut tokens: Vec<String> = Vec::new();
     let mut is_in_word = false;
     for letter in text.chars() {
-        let is_of_word = letter.is_alphanumeric() || matches!(letter, '-' | '_' | '.' | '#');
+        let is_word_character = letter.is_alphanumeric() || matches!(letter, '-' | '_' | '.' | '#');
         match (letter, tokens.last_mut()) {
-            (_, Some(word)) if is_of_word && is_in_word => word.push(letter),
+            (_, Some(word)) if is_word_character && is_in_word => word.push(letter),
             ('+' | '&' | '(' | ')', _) => tokens.push(letter.to_string()),
-            _ if is_of_word => tokens.push(letter.to_string()),
+            _ if is_word_character => tokens.push(letter.to_string()),
             _ if letter.is_whitespace() => {}
-            _ => return Err(format!("`{letter}` is in no word and no operator")),
+            _ => return Err(format!("`{letter}` is not a valid character")),
         }
-        is_in_word = is_of_word;
+        is_in_word = is_word_character;
     }
     tokens.reverse();
     Ok(tokens)
@@ -221,8 +221,8 @@ impl Tokens {
 
     fn part(&mut self) -> Result<Target, String> {
         self.depth += 1;
-        if self.depth > DEEPEST {
-            return Err(format!("it goes deeper than {DEEPEST} parts in parts"));
+        if self.depth > MAX_DEPTH {
+            return Err(format!("it is nested deeper than {MAX_DEPTH} levels"));
         }
         let token = self.tokens.pop().ok_or("something is missing at the end")?;
         let target = match token.as_str() {
@@ -258,42 +258,42 @@ fn word_or_name(word: &str) -> Result<Target, String> {
         None => Ok(Target::Named(vec![word.to_owned()])),
         Some(digits) => match digits.parse() {
             Ok(number) if number > 0 => Ok(Target::Numbers(vec![number])),
-            _ => Err(format!("`{word}` is not a number of a node, of which the first is #1")),
+            _ => Err(format!("`{word}` is not a node number; the first is #1")),
         },
     }
 }
 
-/// A target in a file.
+/// The serialized forms of a target.
 #[derive(Serialize, Deserialize)]
 #[serde(
     untagged,
     deny_unknown_fields,
     expecting = "expected a target, such as \"leader\" or { named = [\"n1\"] }"
 )]
-enum Written {
+enum RawTarget {
     Text(String),
     Named { named: Vec<String> },
     Numbers { numbers: Vec<usize> },
 }
 
-impl From<Target> for Written {
-    fn from(target: Target) -> Written {
+impl From<Target> for RawTarget {
+    fn from(target: Target) -> RawTarget {
         match target {
-            Target::Named(named) => Written::Named { named },
-            Target::Numbers(numbers) => Written::Numbers { numbers },
-            other => Written::Text(other.to_string()),
+            Target::Named(named) => RawTarget::Named { named },
+            Target::Numbers(numbers) => RawTarget::Numbers { numbers },
+            other => RawTarget::Text(other.to_string()),
         }
     }
 }
 
-impl TryFrom<Written> for Target {
+impl TryFrom<RawTarget> for Target {
     type Error = String;
 
-    fn try_from(written: Written) -> Result<Target, String> {
-        match written {
-            Written::Text(text) => text.parse(),
-            Written::Named { named } => Ok(Target::Named(named)),
-            Written::Numbers { numbers } => Ok(Target::Numbers(numbers)),
+    fn try_from(raw: RawTarget) -> Result<Target, String> {
+        match raw {
+            RawTarget::Text(text) => text.parse(),
+            RawTarget::Named { named } => Ok(Target::Named(named)),
+            RawTarget::Numbers { numbers } => Ok(Target::Numbers(numbers)),
         }
     }
 }
@@ -349,7 +349,7 @@ mod tests {
             ("+ leader", "`+` is not expected there"),
             ("(leader", "not closed"),
             ("leader)", "`)` is not expected there"),
-            ("leader, one", "`,` is in no word"),
+            ("leader, one", "`,` is not a valid character"),
             ("#0", "the first is #1"),
             ("one of", "missing at the end"),
         ] {

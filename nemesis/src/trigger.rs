@@ -1,52 +1,52 @@
-//! [`Trigger`]: what a fault waits for, if not for a time alone, and how a person writes that.
+//! [`Trigger`]: events and conditions that start a fault, and their syntax.
 //!
-//! `after = "new leader elected"`: the fault begins when that has happened. `while = "snapshot in flight"`: it begins when that is so,
-//! and ends when it no longer is, or after its time, whichever is first. Both count from the fault's `at-ms` on: what was before is of
-//! no interest. What is happening the harness and the simulator know; here is only what there is to wait for.
+//! With `after = "new leader elected"`, the fault starts when the event occurs. With `while = "snapshot in flight"`, it starts
+//! when the condition holds, and ends when it no longer does or its duration is over. Both are evaluated from the fault's `at-ms`
+//! on, by the harness or the simulator.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::lines::written_as_text;
+use crate::lines::serde_as_string;
 
 /// What a fault waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Trigger {
-    /// It begins when this has happened.
+    /// The fault starts when this event occurs.
     After(Happening),
-    /// It is there while this is so.
+    /// The fault is active while this condition holds.
     While(Condition),
 }
 
-/// Something that happens at a moment.
+/// An event that can trigger a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Happening {
-    /// Somebody leads in a newer term than anybody was known to before.
+    /// A leader appears in a term higher than any seen before.
     NewLeader,
-    /// So many operations of clients ended without success: failed, or nobody knows.
+    /// This many client operations have failed or have an unknown outcome.
     OperationsFailed(u64),
-    /// So many operations of clients ended, in whatever way.
+    /// This many client operations have completed, with any outcome.
     OperationsCompleted(u64),
-    /// Another fault was applied: its number, which is its place in the list from 1.
+    /// Another fault was applied, identified by its 1-based position in the list.
     FaultApplied(u64),
     /// Another fault was undone.
     FaultUndone(u64),
 }
 
-/// Something that is so for a while.
+/// A condition that can keep a fault active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Condition {
-    /// A follower lacks what the leader's log no longer has: it is being sent a snapshot, or will be.
+    /// A follower needs entries that the leader has compacted, so a snapshot is or will be sent.
     SnapshotInFlight,
-    /// Nobody is known to lead.
+    /// No leader is known.
     NoLeader,
 }
 
-written_as_text!(Happening);
-written_as_text!(Condition);
+serde_as_string!(Happening);
+serde_as_string!(Condition);
 
 const HAPPENINGS: &str = "`new leader elected`, `100 operations failed`, `100 operations completed`, `fault 1 applied` or `fault 1 undone`";
 const CONDITIONS: &str = "`snapshot in flight` or `no leader`";
@@ -95,7 +95,7 @@ impl FromStr for Happening {
             ["fault", which, "undone"] => number(which).map(Happening::FaultUndone),
             _ => None,
         };
-        happening.ok_or_else(|| nothing(text, HAPPENINGS))
+        happening.ok_or_else(|| unknown_trigger(text, HAPPENINGS))
     }
 }
 
@@ -106,11 +106,11 @@ impl FromStr for Condition {
         let all = [Condition::SnapshotInFlight, Condition::NoLeader];
         let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let found = all.into_iter().find(|condition| condition.to_string() == words);
-        found.ok_or_else(|| nothing(text, CONDITIONS))
+        found.ok_or_else(|| unknown_trigger(text, CONDITIONS))
     }
 }
 
-fn nothing(text: &str, expected: &str) -> String {
+fn unknown_trigger(text: &str, expected: &str) -> String {
     format!("`{text}` is nothing that a fault can wait for; expected {expected}")
 }
 

@@ -346,7 +346,11 @@ fn record_end(world: &mut World, ended: &Ended) {
         events.push(finding("oracles", Validity::Valid, "no oracle saw a violation"));
     }
     events.extend(match ended {
-        Ended::Whole => Some(finding("available", Validity::Valid, "the cluster makes progress after all faults are healed")),
+        Ended::Whole => Some(finding(
+            "available",
+            Validity::Valid,
+            "the cluster makes progress after all faults are healed",
+        )),
         Ended::Unavailable { what } => Some(finding("available", Validity::Invalid, what)),
         Ended::Interrupted(interrupted) => {
             let reason = format!("{interrupted} after {:.1} simulated s", world.time_ns() as f64 / 1e9);

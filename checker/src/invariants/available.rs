@@ -1,12 +1,14 @@
-//! [`Available`]: the system answered, all the time or most of it, and soon after each fault.
+//! [`Available`]: checks limits on outages, recovery time and success rate.
 //!
-//! An *outage* is a time in which some operation waits and none succeeds: it begins when the last success has been, or, if nothing waited
-//! then, with the next invocation, and ends with the next success. What fails or times out is not a success. The limits are options,
-//! because how long an outage may last depends on what the faults leave of the cluster, on its timeouts, and on the machine. A run beyond a
-//! limit is *invalid*: the system was not available. The watch begins with the first operation and ends when the recovery begins to be
-//! awaited, for then clients do nothing, or when the last operation before that has ended, however.
+//! An *outage* is an interval in which some operation is pending and none succeeds. It starts at the last success or, if no
+//! operation was pending then, at the next invocation, and it ends at the next success. Failures and timeouts are not successes.
+//! The limits are options, because an acceptable outage depends on the faults, the system's timeouts and the machine. A run that
+//! exceeds a limit is *invalid*.
 //!
-//! There is no limit for each side of a partition: clients may turn to other nodes, and a history does not say to which.
+//! The measured interval starts with the first operation. It ends when the last operation completes or when the harness starts to
+//! wait for recovery, whichever comes first.
+//!
+//! There is no limit per side of a partition: clients may fail over, and the history does not record to which node.
 //!
 //! O(n log n) for n operations.
 
@@ -20,29 +22,29 @@ use crate::check::{CheckError, Checker, Context};
 use crate::observer::applied_faults;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// A shorter outage counts for nothing in [`Available::most_percent`]: it is how systems are.
+/// Minimum length of an outage that counts towards [`Available::most_percent`]. Shorter gaps are normal.
 pub const COUNTED_OUTAGE: Duration = Duration::from_millis(500);
 
-/// Functions that fail if a condition does not hold. That is an answer, so their failures are neither for nor against the system.
+/// Conditional operations. A failed condition is a valid response, so their failures do not count either way.
 const CONDITIONAL: [&str; 6] = ["acquire", "cas", "insert", "release", "revoke", "write-if-held"];
 
-/// The event of the observer that says whether the system recovered at the end.
+/// Observer event that records whether the system recovered at the end of the run.
 const RECOVERY: &str = "recovery";
 
 /// The checker `available`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Available {
-    /// No outage may be longer.
+    /// Maximum length of an outage.
     pub longest: Option<Duration>,
-    /// Outages of [`COUNTED_OUTAGE`] or longer may be so much of the time, all together.
+    /// Maximum share of the run spent in outages of at least [`COUNTED_OUTAGE`].
     pub most_percent: Option<f64>,
-    /// When the last active fault has ended, an operation must succeed within this time.
+    /// Maximum time from the end of the last active fault to the next success.
     pub recovery: Option<Duration>,
-    /// Operations that succeed must be so much of all.
+    /// Minimum share of operations that succeed.
     pub least_success_percent: Option<f64>,
 }
 
-/// A time, in nanoseconds of the history.
+/// An interval of history time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Span {
     from_ns: u64,
@@ -50,20 +52,20 @@ struct Span {
 }
 
 impl Span {
-    fn lasts(self) -> Duration {
+    fn duration(self) -> Duration {
         Duration::from_nanos(self.to_ns - self.from_ns)
     }
 
-    /// When it has lasted longer than `limit`.
+    /// Returns the time at which the interval's length reaches `limit`.
     fn exceeds_ns(self, limit: Duration) -> u64 {
         self.from_ns.saturating_add(u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX))
     }
 }
 
-/// What limits are compared with.
-struct Seen {
+/// The measurements that are compared with the limits.
+struct Metrics {
     longest: Span,
-    /// Outages of [`COUNTED_OUTAGE`] or longer, and their share of the time.
+    /// Number of outages of at least [`COUNTED_OUTAGE`].
     outages: usize,
     outage_percent: f64,
     /// The longest time from the end of a fault to the next success.
@@ -71,14 +73,17 @@ struct Seen {
     success_percent: f64,
 }
 
-impl Seen {
-    fn of(history: &History) -> Seen {
-        let (outages, watched) = outages(history);
-        let counted: Vec<Duration> =
-            outages.iter().map(|outage| outage.lasts()).filter(|lasts| *lasts >= COUNTED_OUTAGE).collect();
-        let share = counted.iter().sum::<Duration>().as_secs_f64() / watched.as_secs_f64().max(1e-9);
-        let longest = |spans: &[Span]| spans.iter().copied().max_by_key(|span| span.lasts());
-        Seen {
+impl Metrics {
+    fn of(history: &History) -> Metrics {
+        let (outages, measured) = outages(history);
+        let counted: Vec<Duration> = outages
+            .iter()
+            .map(|outage| outage.duration())
+            .filter(|duration| *duration >= COUNTED_OUTAGE)
+            .collect();
+        let share = counted.iter().sum::<Duration>().as_secs_f64() / measured.as_secs_f64().max(1e-9);
+        let longest = |spans: &[Span]| spans.iter().copied().max_by_key(|span| span.duration());
+        Metrics {
             longest: longest(&outages).unwrap_or_default(),
             outages: counted.len(),
             outage_percent: 100.0 * share,
@@ -89,23 +94,23 @@ impl Seen {
 }
 
 impl Available {
-    /// Whether there is a limit.
+    /// Returns whether any limit is set.
     #[must_use]
     pub fn is_limited(&self) -> bool {
         self.longest.or(self.recovery).is_some() || self.most_percent.or(self.least_success_percent).is_some()
     }
 
-    /// What is beyond a limit, and the time to look at.
-    fn broken(&self, seen: &Seen) -> Vec<(String, u64)> {
-        let Seen { longest, outages, outage_percent, recovery, success_percent } = seen;
-        let seconds = |span: &Span| (span.lasts().as_secs_f64(), span.from_ns as f64 / 1e9);
-        let mut broken = Vec::new();
-        if let Some(limit) = self.longest.filter(|limit| longest.lasts() > *limit) {
-            let ((lasts, from), most) = (seconds(longest), limit.as_secs_f64());
+    /// Returns a message and a timestamp for each exceeded limit.
+    fn violations(&self, metrics: &Metrics) -> Vec<(String, u64)> {
+        let Metrics { longest, outages, outage_percent, recovery, success_percent } = metrics;
+        let seconds = |span: &Span| (span.duration().as_secs_f64(), span.from_ns as f64 / 1e9);
+        let mut violations = Vec::new();
+        if let Some(limit) = self.longest.filter(|limit| longest.duration() > *limit) {
+            let ((duration, from), most) = (seconds(longest), limit.as_secs_f64());
             let what = format!(
-                "no operation succeeded for {lasts:.1} s, from {from:.1} s on; the limit is {most:.1} s (--max-outage)"
+                "no operation succeeded for {duration:.1} s, from {from:.1} s on; the limit is {most:.1} s (--max-outage)"
             );
-            broken.push((what, longest.exceeds_ns(limit)));
+            violations.push((what, longest.exceeds_ns(limit)));
         }
         if let Some(limit) = self.most_percent.filter(|limit| outage_percent > limit) {
             let outages_of = if *outages == 1 { "outage of" } else { "outages of" };
@@ -113,23 +118,23 @@ impl Available {
                 "{outages} {outages_of} 500 ms or more took {outage_percent:.0} % of the time; the limit is {limit} % \
                  (--max-outage-percent)"
             );
-            broken.push((what, longest.from_ns));
+            violations.push((what, longest.from_ns));
         }
-        if let Some(limit) = self.recovery.filter(|limit| recovery.lasts() > *limit) {
-            let ((lasts, from), most) = (seconds(recovery), limit.as_secs_f64());
+        if let Some(limit) = self.recovery.filter(|limit| recovery.duration() > *limit) {
+            let ((duration, from), most) = (seconds(recovery), limit.as_secs_f64());
             let what = format!(
-                "the system did not recover for {lasts:.1} s after the end of a fault, from {from:.1} s on; the limit is \
+                "the system did not recover for {duration:.1} s after the end of a fault, from {from:.1} s on; the limit is \
                  {most:.1} s (--max-recovery)"
             );
-            broken.push((what, recovery.exceeds_ns(limit)));
+            violations.push((what, recovery.exceeds_ns(limit)));
         }
         if let Some(limit) = self.least_success_percent.filter(|limit| success_percent < limit) {
             let what = format!(
                 "{success_percent:.1} % of the operations succeeded; the limit is {limit} % (--min-success-percent)"
             );
-            broken.push((what, longest.from_ns));
+            violations.push((what, longest.from_ns));
         }
-        broken
+        violations
     }
 }
 
@@ -139,20 +144,20 @@ impl Checker for Available {
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let seen = Seen::of(history);
-        let broken = self.broken(&seen);
+        let metrics = Metrics::of(history);
+        let violations = self.violations(&metrics);
         let tenths = |number: f64| (number * 10.0).round() / 10.0;
-        let milliseconds = |span: Span| span.lasts().as_millis() as u64;
+        let milliseconds = |span: Span| span.duration().as_millis() as u64;
         let numbers = vec![
-            ("outages", seen.outages.into()),
-            ("longest_outage_ms", milliseconds(seen.longest).into()),
-            ("outage_percent", tenths(seen.outage_percent).into()),
-            ("longest_recovery_ms", milliseconds(seen.recovery).into()),
-            ("success_percent", tenths(seen.success_percent).into()),
+            ("outages", metrics.outages.into()),
+            ("longest_outage_ms", milliseconds(metrics.longest).into()),
+            ("outage_percent", tenths(metrics.outage_percent).into()),
+            ("longest_recovery_ms", milliseconds(metrics.recovery).into()),
+            ("success_percent", tenths(metrics.success_percent).into()),
         ];
-        let validity = if broken.is_empty() { Validity::Valid } else { Validity::Invalid };
-        let reason = broken.first().map(|(what, _)| what.clone()).unwrap_or_default();
-        let evidence = broken
+        let validity = if violations.is_empty() { Validity::Valid } else { Validity::Invalid };
+        let reason = violations.first().map(|(what, _)| what.clone()).unwrap_or_default();
+        let evidence = violations
             .into_iter()
             .map(|(what, at_ns)| Evidence::Broken { what, events: event_at(history, at_ns) });
         Ok(CheckVerdict {
@@ -162,22 +167,23 @@ impl Checker for Available {
     }
 }
 
-/// The first event at that time or later: where a reader of the history finds what is meant.
+/// Returns the index of the first event at or after `at_ns`, if any, as evidence.
 fn event_at(history: &History, at_ns: u64) -> Vec<u64> {
     let events = history.events();
     let position = events.partition_point(|event| event.time_ns < at_ns);
     events.get(position).map(|event| event.index).into_iter().collect()
 }
 
-/// The outages in order of time, and how long was watched.
+/// Returns the outages in time order, and the length of the measured interval.
 fn outages(history: &History) -> (Vec<Span>, Duration) {
-    let awaited_ns = awaited_ns(history);
-    let last_ns = awaited_ns.or_else(|| history.events().last().map(|event| event.time_ns)).unwrap_or(0);
+    let recovery_wait_start_ns = recovery_wait_start_ns(history);
+    let last_ns =
+        recovery_wait_start_ns.or_else(|| history.events().last().map(|event| event.time_ns)).unwrap_or(0);
     let mut waits: Vec<(u64, u64)> = Vec::new();
     let mut successes: Vec<u64> = Vec::new();
     for operation in history.operations() {
         let invoked_ns = operation.invoke_time_ns();
-        if awaited_ns.is_some_and(|awaited_ns| invoked_ns >= awaited_ns) {
+        if recovery_wait_start_ns.is_some_and(|recovery_wait_start_ns| invoked_ns >= recovery_wait_start_ns) {
             continue;
         }
         waits.push(span(&operation));
@@ -209,15 +215,16 @@ fn outages(history: &History) -> (Vec<Span>, Duration) {
     (found, Duration::from_nanos(end_ns - begin_ns))
 }
 
-/// The times from the end of a fault to the next success, if no other fault was active then. One that begins before the success ends the time.
-/// If no operation waits when the fault ends, the next invocation begins it. After the last operation, the harness waits for the recovery.
+/// Returns the intervals from the end of the last active fault to the next success or the next fault. If no operation is pending
+/// when the fault ends, the interval starts at the next invocation. After the last operation, it lasts until the harness observes
+/// recovery.
 fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
     let recovery = history.named(Process::OBSERVER).find(|event| &*event.f == RECOVERY);
     if let (Some(last), Some(recovery)) = (outages.last().copied(), recovery) {
         let is_over = history.operations().iter().any(|operation| {
             matches!(operation.completion(), Completion::Ok { time_ns, .. } if time_ns == last.to_ns)
         });
-        // Without a success, the outage went on while the harness waited.
+        // Without a final success, the outage continued while the harness waited.
         if !is_over {
             outages.pop();
         }
@@ -236,22 +243,22 @@ fn recoveries(history: &History, mut outages: Vec<Span>) -> Vec<Span> {
     active.iter().zip(next_ns).filter_map(recovery).collect()
 }
 
-/// How many of the operations succeeded.
 fn success_percent(history: &History) -> f64 {
     let attempts = attempts(history);
     let succeeded = attempts.iter().filter(|operation| is_success(operation)).count();
     if attempts.is_empty() { 100.0 } else { 100.0 * succeeded as f64 / attempts.len() as f64 }
 }
 
-/// In how many seconds an operation began that succeeded, and in how many any began or waited throughout, up to the last that began. `None` unless
-/// the harness recorded the history. O(n log n) for n operations.
+/// Returns the number of seconds in which a successful operation was invoked, and the number in which any operation was invoked
+/// or pending throughout, up to the last invocation. Returns `None` unless the harness recorded the history. O(n log n) for n
+/// operations.
 #[must_use]
 pub fn seconds_with_success(history: &History) -> Option<(u64, u64)> {
-    awaited_ns(history)?;
+    recovery_wait_start_ns(history)?;
     let attempts = attempts(history);
     let second = |operation: &Operation<'_>| operation.invoke_time_ns() / 1_000_000_000;
     let last_s = attempts.last().map_or(0, second);
-    // While all clients wait for an answer, no operation begins.
+    // Count pending time too: while all clients are blocked, nothing is invoked.
     let (mut busy_s, mut counted_until_s) = (0, 0);
     for operation in &attempts {
         let end_s = operation.completion().time_ns().map_or(last_s, |end_ns| end_ns / 1_000_000_000);
@@ -259,7 +266,7 @@ pub fn seconds_with_success(history: &History) -> Option<(u64, u64)> {
         busy_s += until_s - second(operation).max(counted_until_s);
         counted_until_s = until_s;
     }
-    // The second of the answer may have no other operation if few are asked for.
+    // By invocation time: at a low rate, the second of the completion may not be counted as busy.
     let succeeded: BTreeSet<u64> =
         attempts.iter().filter(|operation| is_success(operation)).map(second).collect();
     Some((succeeded.len() as u64, busy_s))
@@ -269,23 +276,23 @@ fn is_success(operation: &Operation<'_>) -> bool {
     operation.completion().kind() == EventKind::Ok
 }
 
-/// The operations that say whether the system was available: those that began before the recovery was awaited, but for those that failed because of
-/// their condition.
+/// Returns the operations that count towards availability: those invoked before the wait for recovery, except failed conditional
+/// ones.
 pub(crate) fn attempts(history: &History) -> Vec<Operation<'_>> {
-    let awaited_ns = awaited_ns(history).unwrap_or(u64::MAX);
+    let recovery_wait_start_ns = recovery_wait_start_ns(history).unwrap_or(u64::MAX);
     let mut operations = history.operations();
     operations.retain(|operation| {
-        let is_answer =
+        let is_failed_condition =
             operation.completion().kind() == EventKind::Fail && CONDITIONAL.contains(&operation.f());
-        operation.invoke_time_ns() < awaited_ns && !is_answer
+        operation.invoke_time_ns() < recovery_wait_start_ns && !is_failed_condition
     });
     operations
 }
 
-/// When the recovery began to be awaited.
-fn awaited_ns(history: &History) -> Option<u64> {
+/// Returns the time at which the harness started to wait for recovery.
+fn recovery_wait_start_ns(history: &History) -> Option<u64> {
     let recovery = history.named(Process::OBSERVER).find(|event| &*event.f == RECOVERY)?;
-    // It says when the wait was over, and how long it was.
+    // The event is recorded at the end of the wait and has its duration.
     let waited_ms = recovery.value.get("after_ms").and_then(Value::as_int).unwrap_or(0);
     let waited_ns = u64::try_from(waited_ms).unwrap_or(0).saturating_mul(1_000_000);
     Some(recovery.time_ns.saturating_sub(waited_ns))
@@ -299,7 +306,7 @@ mod tests {
     use super::*;
     use crate::verdict::Validity::{Invalid, Valid};
 
-    /// A history of operations `(invoked, completed, succeeded)`, in milliseconds, and a recovery that is awaited at the end.
+    /// Builds a history from `(invoked_ms, completed_ms, succeeded)` triples and an optional recovery event.
     fn history(operations: &[(u64, u64, bool)], recovery_ms: Option<u64>) -> History {
         let mut events: Vec<Event> = Vec::new();
         for (process, &(invoked, completed, succeeded)) in (0..).zip(operations) {
@@ -316,7 +323,7 @@ mod tests {
         in_order(events)
     }
 
-    /// The same history with faults, each from when to when it was active, in milliseconds.
+    /// Adds faults, given as `(applied_ms, undone_ms)`.
     fn with_faults(history: History, faults: &[(u64, u64)]) -> History {
         let mut events = history.into_events();
         for (fault, (from_ms, to_ms)) in (0..).zip(faults) {
@@ -345,11 +352,11 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_begins_when_something_waits_and_ends_with_a_success() {
-        // Nobody waits from 10 to 500; the second one times out, the third one succeeds; the last one is where the watch ends.
+    fn an_outage_starts_when_an_operation_is_pending_and_ends_with_a_success() {
+        // Nothing is pending from 10 to 500 ms. The second operation times out and the third succeeds.
         let operations = [(0, 10, true), (500, 1500, false), (1500, 1600, true), (1700, 1800, true)];
         assert_eq!(outages_ms(&operations, None), [(0, 10), (500, 1600), (1700, 1800)]);
-        // One that goes on waiting makes it an outage from the last success on.
+        // With an operation pending, the outage starts at the last success.
         let operations = [(0, 10, true), (5, 1500, false), (1500, 1600, true), (1700, 1800, true)];
         assert_eq!(outages_ms(&operations, None), [(0, 10), (10, 1600), (1700, 1800)]);
     }
@@ -365,7 +372,7 @@ mod tests {
     fn a_system_that_stops_answering_is_unavailable_even_without_new_operations() {
         let operations = [(0, 10, true), (20, 20_000, false), (30, 15_000, false)];
         assert_eq!(outages_ms(&operations, None), [(0, 10), (20, 20_000)]);
-        // Nobody waits any longer than until the faults are over.
+        // The measurement ends when the wait for recovery starts.
         assert_eq!(outages_ms(&operations, Some(8_001)), [(0, 10), (20, 8_000)]);
     }
 
@@ -418,9 +425,9 @@ mod tests {
         assert_eq!(recoveries_ms(None, &[(20, 1000), (900, 1500)]), [(1500, 3100)]);
         // The next fault begins before the system has recovered.
         assert_eq!(recoveries_ms(None, &[(20, 1500), (2000, 2500)]), [(1500, 2000), (2500, 3100)]);
-        // The last one is undone when clients have ended.
+        // The last fault is undone after the clients have finished.
         assert_eq!(recoveries_ms(Some(9000), &[(20, 5000)]), [(5000, 9000)]);
-        // Or before the last success, behind which the wait for the whole cluster does not count.
+        // It is undone before the last success, so the wait for the whole cluster does not count.
         assert_eq!(recoveries_ms(Some(9000), &[(20, 3150)]), [(3150, 3200)]);
         let history = with_faults(history(&operations, None), &[(20, 1500)]);
         let within =
@@ -433,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_begins_with_the_next_invocation_if_nothing_waited_when_the_fault_ended() {
+    fn a_recovery_starts_at_the_next_invocation_if_nothing_was_pending() {
         let operations = [(0, 10, true), (100, 3000, true), (3000, 3100, false)];
         let recoveries_of = |recovery_ms, fault| {
             let history = with_faults(history(&operations, recovery_ms), &[fault]);
@@ -441,12 +448,12 @@ mod tests {
         };
         let span = |from_ms: u64, to_ms: u64| Span { from_ns: from_ms * 1_000_000, to_ns: to_ms * 1_000_000 };
         assert_eq!(recoveries_of(None, (20, 50)), [span(100, 3000)]);
-        // The last operation had no success: the outage goes on until the harness sees one.
+        // The last operation did not succeed, so the outage lasts until the harness observes recovery.
         assert_eq!(recoveries_of(Some(9000), (20, 3050)), [span(3050, 9000)]);
     }
 
     #[test]
-    fn the_share_of_success_leaves_out_what_failed_because_of_its_condition() {
+    fn the_success_rate_excludes_failed_conditions() {
         let operations = [(0, 10, true), (20, 30, false), (40, 50, true), (60, 70, true)];
         let mut events = history(&operations, None).into_events();
         for kind in [EventKind::Invoke, EventKind::Fail] {

@@ -1,12 +1,12 @@
-//! [`FaultCoverage`]: for each kind of fault the number of faults, how many took effect, and the operations in that time. It also checks
-//! that each required kind took effect.
+//! [`FaultCoverage`]: per-kind statistics of faults, and a check that each required kind took effect.
 //!
-//! A run is *unknown* if no fault of a required kind took effect: it has not tested what it was made for. The reason names the kind.
-//! Without required kinds the check is always valid, and only its statistics matter.
+//! A run is *unknown* if no fault of a required kind took effect, because it has not tested that kind. Without required kinds the
+//! check always passes and only provides statistics.
 //!
-//! A kind is the function of the nemesis's events. A fault is active from the end of its application until it was seen to be undone; a
-//! failed attempt to undo it does not end it. An operation counts for a kind if it was in flight while a fault of the kind was active; it is
-//! *slow* if it succeeded and took more than ten times the median of all that succeeded in the run. O((faults + operations) log).
+//! A fault's kind is the function of its nemesis events. A fault is active from the completion of its apply step until it is
+//! successfully undone. An operation counts for a kind if it was in flight while a fault of that kind was active. It is *slow* if
+//! it succeeded and took more than ten times the median latency of the run's successful operations. O(n log n) for n faults and
+//! operations.
 
 use std::collections::BTreeMap;
 
@@ -20,25 +20,25 @@ use crate::verdict::{CheckVerdict, Validity};
 /// The name of the checker.
 pub const FAULT_COVERAGE: &str = "fault-coverage";
 
-/// In its statistics, where the coverage of each kind is.
+/// Key of the per-kind coverage in the statistics.
 const KINDS: &str = "kinds";
 
-/// Events of faults that were not injected. Older runs have the second name.
-const NOT_INJECTED: [&str; 2] = ["fault-not-injected", "fault-never-came"];
+/// Observer event for a fault that was not injected.
+const NOT_INJECTED: &str = "fault-not-injected";
 
-/// So many times the median is slow.
+/// An operation is slow above this multiple of the median latency.
 const SLOW_MEDIANS: u64 = 10;
 
 /// The checker `fault-coverage`.
 #[derive(Clone, Debug, Default)]
 pub struct FaultCoverage {
-    /// How many faults of each kind were planned.
+    /// Number of planned faults, by kind.
     pub planned: BTreeMap<String, u64>,
     /// The kinds of which at least one fault must take effect.
     pub required: Vec<String>,
 }
 
-/// What is known of the faults of a kind.
+/// Statistics of one fault kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct KindCoverage {
@@ -47,23 +47,21 @@ pub struct KindCoverage {
     /// Faults that were applied.
     pub applied: u64,
     /// Faults that took effect.
-    #[serde(alias = "bit")]
     pub took_effect: u64,
     /// Faults that were not injected, because their trigger did not occur, the nemesis was busy until their end, or the outage budget was spent.
-    #[serde(alias = "never-came")]
     pub not_injected: u64,
-    /// Time in which at least one was active, in milliseconds.
+    /// Time during which at least one was active, in milliseconds.
     pub active_ms: u64,
-    /// Operations in that time.
+    /// Operations in flight during that time.
     pub operations: u64,
-    /// Of these, those that failed or have an unknown outcome.
+    /// How many of those failed or have an unknown outcome.
     pub not_ok: u64,
-    /// Of these, those that succeeded slowly.
+    /// How many of those succeeded slowly.
     pub slow: u64,
 }
 
 impl KindCoverage {
-    /// The coverage of each kind, from the verdict of this checker.
+    /// Extracts the coverage by kind from this checker's verdict.
     #[must_use]
     pub fn of_verdict(check: &CheckVerdict) -> BTreeMap<String, KindCoverage> {
         let kinds = check.statistics.get(KINDS).filter(|_| check.checker == FAULT_COVERAGE);
@@ -84,14 +82,14 @@ impl Checker for FaultCoverage {
         for kind in &self.required {
             kinds.entry(kind.clone()).or_default();
         }
-        for event in history.named(Process::OBSERVER).filter(|event| NOT_INJECTED.contains(&&*event.f)) {
+        for event in history.named(Process::OBSERVER).filter(|event| &*event.f == NOT_INJECTED) {
             if let Some(kind) = event.value.get("kind").and_then(Value::as_text) {
                 kinds.entry(kind.to_owned()).or_default().not_injected += 1;
             }
         }
         let end_ns = history.events().last().map_or(0, |event| event.time_ns);
-        let seen = applied_faults(history);
-        for fault in &seen {
+        let applied = applied_faults(history);
+        for fault in &applied {
             let coverage = kinds.entry(fault.kind.clone()).or_default();
             coverage.applied += 1;
             coverage.took_effect += u64::from(fault.took_effect == Some(true));
@@ -99,7 +97,7 @@ impl Checker for FaultCoverage {
         let operations = history.operations();
         let slow_ns = median_ns(&operations).map(|median_ns| median_ns.saturating_mul(SLOW_MEDIANS));
         for (kind, coverage) in kinds.iter_mut().filter(|(_, coverage)| coverage.applied > 0) {
-            let faults = seen.iter().filter(|fault| fault.kind == *kind);
+            let faults = applied.iter().filter(|fault| fault.kind == *kind);
             let active = faults.map(|fault| (fault.applied_ns, fault.undone_ns.unwrap_or(end_ns)));
             let merged = merged(active.collect());
             coverage.active_ms =
@@ -134,7 +132,7 @@ impl FaultCoverage {
             Some(format!("--require-effect {kind}: {why}"))
         });
         let reason = missed.collect::<Vec<_>>().join("; ");
-        // Numbers by name, which JSON can say.
+        // Cannot fail: the map has string keys.
         let mut named = vec![(KINDS, serde_json::to_value(&kinds).unwrap_or_default())];
         if let Some(slow_ns) = slow_ns {
             named.push(("slow-above-us", (slow_ns / 1_000).into()));
@@ -144,7 +142,7 @@ impl FaultCoverage {
     }
 }
 
-/// The same time in intervals that are apart, in order.
+/// Merges intervals into sorted, disjoint ones.
 pub(super) fn merged(mut intervals: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
     intervals.sort_unstable();
     let mut merged: Vec<(u64, u64)> = Vec::new();
@@ -157,7 +155,7 @@ pub(super) fn merged(mut intervals: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
     merged
 }
 
-/// The time of an operation; one without an end is open to the end of the history.
+/// Returns the interval of an operation. Without a completion, it is unbounded.
 pub(super) fn span(operation: &Operation<'_>) -> (u64, u64) {
     (operation.invoke_time_ns(), operation.completion().time_ns().unwrap_or(u64::MAX))
 }
@@ -167,7 +165,7 @@ pub(super) fn overlaps((begins_ns, ends_ns): (u64, u64), merged: &[(u64, u64)]) 
     begun > 0 && merged[begun - 1].1 >= begins_ns
 }
 
-/// How long it took, if it succeeded.
+/// Returns the latency of a successful operation.
 fn latency_ns(operation: &Operation<'_>) -> Option<u64> {
     match operation.completion() {
         Completion::Ok { time_ns, .. } => Some(time_ns.saturating_sub(operation.invoke_time_ns())),
@@ -212,13 +210,12 @@ mod tests {
             planned: BTreeMap::from([("kill".to_owned(), 2)]),
             required: required.iter().map(ToString::to_string).collect(),
         };
-        let verdict = checker.check(history, &Context::default()).expect("it always can");
+        let verdict = checker.check(history, &Context::default()).expect("infallible");
         let kinds = KindCoverage::of_verdict(&verdict);
         (verdict, kinds)
     }
 
-    /// Two kills that overlap, from 100 to 210 ms together, of which one takes effect; a partition from 300 to 410 ms that does
-    /// not.
+    /// Two overlapping kills from 100 to 210 ms, one of which takes effect, and a partition from 300 to 410 ms, which does not.
     fn faults_and(operations: Vec<[Event; 2]>) -> History {
         let mut events = vec![
             step(90, "kill", 1, "apply", None),
@@ -306,7 +303,7 @@ mod tests {
     #[test]
     fn a_fault_that_was_not_injected_is_counted_and_named() {
         let value = Value::map(vec![(Value::from("kind"), Value::from("pause"))]);
-        let event = Event::new(0, 5, Process::observer(), EventKind::Info, "fault-never-came", value);
+        let event = Event::new(0, 5, Process::observer(), EventKind::Info, NOT_INJECTED, value);
         let (verdict, kinds) = checked(&in_order(vec![event]), &["pause"]);
         assert_eq!(kinds["pause"].not_injected, 1);
         assert!(verdict.reason.contains("no `pause` fault was injected"), "{}", verdict.reason);

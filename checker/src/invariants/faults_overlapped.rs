@@ -1,11 +1,10 @@
-//! [`FaultsOverlapped`]: at least one of the run's faults took effect while an operation was in flight.
+//! [`FaultsOverlapped`]: at least one fault took effect while an operation was in flight.
 //!
-//! A run is *unknown* if all its faults fell into pauses of the clients, or had no effect (a partition without traffic, a kill of a
-//! stopped node): it has not tested what it was made for. A fault without evidence of an effect does not count, unless its events do
-//! not say ([`crate::observer`]).
+//! A run is *unknown* if all its faults occurred while the clients were idle, or had no effect (a partition without traffic, a
+//! kill of a dead node). A fault whose events do not say whether it took effect counts as effective ([`crate::observer`]).
 //!
-//! A fault is active from the end of its application to the beginning of its undoing, or to the end of the history. Intervals are closed.
-//! O((faults + operations) log).
+//! A fault is active from the completion of its apply step to the start of its undo step, or to the end of the history. Intervals
+//! are closed. O(n log n) for n faults and operations.
 
 use labrys_history::History;
 
@@ -17,7 +16,7 @@ use crate::verdict::{CheckVerdict, Validity};
 /// The checker `faults-overlapped`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FaultsOverlapped {
-    /// Whether the run was to have faults. If not, there is nothing to miss.
+    /// Whether faults were requested. If not, the check always passes.
     pub requested: bool,
 }
 

@@ -1,45 +1,43 @@
-//! [`LeasesLast`]: a lease lasts as long as it was promised to, and its key with it; and it ends when nobody keeps it alive.
+//! [`LeasesLast`]: a lease and its key do not expire early, and they do expire without keep-alives.
 //!
-//! What the operations are, [`crate::models::Lease`] says; what can be said without a clock, that model checks. This one looks at
-//! time.
+//! [`crate::models::Lease`] defines the operations and checks the properties that need no clock. This checker covers timing.
 //!
-//! # Too early
+//! # Early expiry
 //!
-//! A grant or a keep-alive that was answered `ok` is a *promise*: its lease is there until its time to live after the **invocation**, less
-//! [`DRIFT_PERCENT`]. Something that shows that a lease is not there (a read of nil, or the error `lease-unknown`) and has completed
-//! before the end of a promise that was invoked before that is a violation, unless
+//! A grant or keep-alive that completed `ok` is a *promise*: the lease exists until its TTL, less [`DRIFT_PERCENT`], has passed
+//! since the **invocation**. An observation that the lease is gone (a read of nil, or the error `lease-unknown`) is a violation
+//! if it completed after a promise was invoked and before that promise ran out, unless
 //!
-//! - the lease was revoked: a `revoke` of it that did not fail was invoked by then; or
-//! - for a read of nil: no put with the lease had succeeded before the read was invoked, or the key was (perhaps) put with another lease.
+//! - a `revoke` of the lease that did not fail was invoked by then; or
+//! - for a read of nil: no put with the lease had succeeded before the read was invoked, or the key may have been put with
+//!   another lease.
 //!
-//! *Why that is sound.* The system says that a lease which it grants or renews at some moment ends no sooner than its time to live after that
-//! moment, as its clocks count. The moment is after the invocation. By its end the observation has happened: it completed. Suppose that the
-//! promised grant or renewal took effect before what was observed: then less than the time to live lies between the two. Or it took effect
-//! behind it: then the lease was there afterwards, hence, as none comes back, at that moment as well. In either case it was there when it
-//! was seen not to be. Its key was, too: it had been put with it, by a put that was over, and with no other, and nothing else deletes
-//! keys. An answer that came late, after a retry or after what was observed, changes nothing of this; one that never came promises nothing.
+//! *Soundness.* The system guarantees that a lease granted or renewed at time t lasts until at least t + TTL by its own clocks,
+//! and t is after the invocation. The observation took effect before its completion. If the renewal took effect before the
+//! observation, less than the TTL separates the two. If it took effect afterwards, the lease existed then, and since expired
+//! leases never return, it also existed at the observation. Either way the lease existed when it was observed to be gone. So did
+//! its key: a completed put had attached it to this lease and no other, and nothing else deletes keys. Late responses and retries
+//! do not affect the argument; an operation without a response promises nothing.
 //!
-//! *Which clocks.* Times of invocations and completions are read from one clock, the harness's monotonic one. The system counts by
-//! its nodes' own clocks. Between them may be a drift of [`DRIFT_PERCENT`]: a clock that ntpd or systemd-timesyncd disciplines drifts by at most a
-//! twentieth of one per cent, the crystal under it by a hundredth; chrony may slew it by eight per cent unless `maxslewrate` says less, which
-//! matters where nodes are machines of their own (docs/workloads.md says so). In a run in which a clock was *made* to run wrong, what is promised holds no more from
-//! the first such fault on, to the end: what a clock has gained stays, and a node that has not looked at the log since then brings it in much
-//! later, when it leads. So nothing that completed after the beginning of that fault is checked here; that
-//! replicas end a lease at the same entry, and that what is gone stays gone, is checked all the same, by others. (One more clock:
-//! where the machine of the harness is suspended in a run, its monotonic clock stands still, and what is seen thereafter may look
-//! early.)
+//! *Clocks.* All timestamps come from the harness's monotonic clock, while the system uses its nodes' clocks. They may drift
+//! apart by [`DRIFT_PERCENT`]. A clock disciplined by ntpd or systemd-timesyncd drifts by at most 0.05 %, and a crystal by 0.01
+//! %. chrony may slew by 8 % unless `maxslewrate` is lower, which matters on separate machines (see docs/workloads.md). After the
+//! first clock fault, promises are void for the rest of the run: the offset persists, and a node can bring it into play much
+//! later, when it becomes leader. Operations that complete after that fault starts are therefore not checked here. Other checkers
+//! still verify that replicas expire a lease at the same entry and that it stays expired. If the harness's machine is suspended
+//! during a run, its monotonic clock stops, and later expiries may look early.
 //!
-//! # Never
+//! # Missing expiry
 //!
-//! How late a lease ends, few systems promise: a new leader may begin its time again. But when nothing goes wrong it ends. Before
-//! the first fault of a run, and [`LATE`] after all that can have renewed it (every keep-alive that was answered) and after the
-//! last leader appeared, a lease that nobody keeps alive must be over: two reads, [`APART`] apart, that see its key are a
-//! violation. Two, because a whole machine may stand still: the first answer after that can come before the leader has looked at
-//! its clock. And only if something else than a read was asked for after the lease was due, and succeeded before the first of
-//! them: an end must be agreed on like every change, and a system of which all disks stand still may go on answering reads, but
-//! agrees on nothing. Nothing is said of a lease of which a keep-alive has an unknown end: it may take effect at any time.
+//! Few systems bound how late a lease expires: a new leader may restart its TTL. Without faults, however, it must expire. A lease
+//! is *due* one TTL after its last acknowledged renewal or the last leader change. Before the first fault of a run, two reads
+//! that see its key more than [`LATE`] after it was due, and [`APART`] apart, are a violation. Two reads are required because the
+//! whole machine may stall, and the first response afterwards can precede the leader's expiry check. An update must also have
+//! been invoked after the lease was due and have succeeded before the first read: expiry needs consensus, and a system with
+//! stalled disks may serve reads but commit nothing. A lease with an indeterminate keep-alive is not checked, because that
+//! keep-alive may take effect at any time.
 //!
-//! Without operations on leases it is valid, with the statistic `leases` at 0. O(n log n) for n operations.
+//! A history without lease operations is valid, with the statistic `leases` at 0. O(n log n) for n operations.
 
 use std::time::Duration;
 
@@ -51,20 +49,20 @@ use crate::models::lease::{granted, is_unknown, lease_of};
 use crate::sort::sort_by_numbers;
 use crate::verdict::{CheckVerdict, Evidence};
 
-/// How far apart the clocks of the harness and of the nodes may drift.
+/// Maximum drift between the clocks of the harness and the nodes.
 pub const DRIFT_PERCENT: u64 = 1;
 
-/// How long a lease may outlive its time while nothing goes wrong.
+/// How long a lease may outlive its TTL in the absence of faults.
 pub const LATE: Duration = Duration::from_secs(10);
 
-/// Two reads that are so far apart prove that a lease outlives its time.
+/// Minimum distance between the two reads that prove a missing expiry.
 pub const APART: Duration = Duration::from_secs(2);
 
 /// The checker `leases-last`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LeasesLast;
 
-/// When an operation was invoked and when it completed, and by which events.
+/// The times and event indices of an operation's invocation and completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Span {
     pub from_ns: u64,
@@ -80,41 +78,41 @@ impl Span {
     }
 }
 
-/// What is known of a lease.
+/// The observations of one lease.
 #[derive(Debug, Default)]
-struct Seen {
-    /// Its time to live; `None`: its grant was not seen.
+struct LeaseState {
+    /// `None` if no successful grant was observed.
     ttl_ns: Option<u64>,
-    /// Grants and keep-alives that were answered.
+    /// Successful grants and keep-alives.
     promises: Vec<Span>,
-    /// A keep-alive has an unknown end.
-    is_unsure: bool,
-    /// When it was first perhaps revoked.
+    /// Whether a keep-alive has an unknown outcome.
+    has_unknown_keep_alive: bool,
+    /// Invocation time of the first revoke that may have taken effect.
     revoked_ns: Option<u64>,
-    /// Answers that it is not there.
+    /// Operations that returned `lease-unknown`.
     unknown: Vec<Span>,
 }
 
-/// What is known of a key.
+/// The observations of one key.
 #[derive(Debug, Default)]
-struct OnKey {
-    /// In order.
-    leases: Vec<(i64, Seen)>,
-    /// With which leases it was perhaps put: two at most, as more do not matter.
+struct KeyState {
+    /// Sorted by lease id.
+    leases: Vec<(i64, LeaseState)>,
+    /// Leases that the key may have been put with. Only the first two are kept.
     put_with: Vec<i64>,
-    /// When the first put that succeeded was over.
+    /// Completion time of the first successful put.
     put_ns: Option<u64>,
-    /// Reads of nil, and of something.
-    gone: Vec<Span>,
-    there: Vec<Span>,
+    /// Reads that returned nil.
+    nil_reads: Vec<Span>,
+    value_reads: Vec<Span>,
 }
 
-fn least(least: &mut Option<u64>, ns: u64) {
-    *least = Some(least.map_or(ns, |before| before.min(ns)));
+fn lower_to(minimum: &mut Option<u64>, ns: u64) {
+    *minimum = Some(minimum.map_or(ns, |before| before.min(ns)));
 }
 
-impl OnKey {
-    fn note(&mut self, operation: &Operation<'_>) {
+impl KeyState {
+    fn record(&mut self, operation: &Operation<'_>) {
         let completion = operation.completion();
         let has_failed = matches!(completion, Completion::Fail { .. });
         let is_ok = matches!(completion, Completion::Ok { .. });
@@ -123,12 +121,12 @@ impl OnKey {
                 let (Some((lease, ttl_ms)), Some(span)) = (granted(value), Span::of(operation)) else {
                     return;
                 };
-                let seen = self.seen(lease);
-                seen.ttl_ns = Some(u64::try_from(ttl_ms).unwrap_or(0).saturating_mul(1_000_000));
-                seen.promises.push(span);
+                let state = self.state(lease);
+                state.ttl_ns = Some(u64::try_from(ttl_ms).unwrap_or(0).saturating_mul(1_000_000));
+                state.promises.push(span);
             }
             ("read", Completion::Ok { value, .. }) => {
-                let reads = if value.is_nil() { &mut self.gone } else { &mut self.there };
+                let reads = if value.is_nil() { &mut self.nil_reads } else { &mut self.value_reads };
                 reads.extend(Span::of(operation));
             }
             _ => {}
@@ -139,28 +137,28 @@ impl OnKey {
                 self.put_with.push(lease);
             }
             if let Some(span) = Span::of(operation).filter(|_| is_ok) {
-                least(&mut self.put_ns, span.to_ns);
+                lower_to(&mut self.put_ns, span.to_ns);
             }
         }
-        let seen = self.seen(lease);
+        let state = self.state(lease);
         match operation.f() {
-            _ if is_unknown(&completion) => seen.unknown.extend(Span::of(operation)),
-            "keep-alive" if is_ok => seen.promises.extend(Span::of(operation)),
-            "keep-alive" if !has_failed => seen.is_unsure = true,
-            "revoke" if !has_failed => least(&mut seen.revoked_ns, operation.invoke_time_ns()),
+            _ if is_unknown(&completion) => state.unknown.extend(Span::of(operation)),
+            "keep-alive" if is_ok => state.promises.extend(Span::of(operation)),
+            "keep-alive" if !has_failed => state.has_unknown_keep_alive = true,
+            "revoke" if !has_failed => lower_to(&mut state.revoked_ns, operation.invoke_time_ns()),
             _ => {}
         }
     }
 
-    fn seen(&mut self, lease: i64) -> &mut Seen {
+    fn state(&mut self, lease: i64) -> &mut LeaseState {
         let place = self.leases.partition_point(|(other, _)| *other < lease);
         if self.leases.get(place).is_none_or(|(other, _)| *other != lease) {
-            self.leases.insert(place, (lease, Seen::default()));
+            self.leases.insert(place, (lease, LeaseState::default()));
         }
         &mut self.leases[place].1
     }
 
-    /// The one lease that the key was put with, once it was there.
+    /// Returns the key's lease, if it was only ever put with one.
     fn sole_lease(&self) -> Option<i64> {
         match self.put_with.as_slice() {
             [lease] => Some(*lease),
@@ -168,32 +166,31 @@ impl OnKey {
         }
     }
 
-    /// What shows that a lease is not there, in order of completion.
-    fn ends(&self, lease: i64, seen: &Seen) -> Vec<(Span, &'static str)> {
-        let unknown = seen.unknown.iter().map(|span| (*span, "was reported as unknown"));
+    /// Returns the observations that a lease is gone, in completion order.
+    fn ends(&self, lease: i64, state: &LeaseState) -> Vec<(Span, &'static str)> {
+        let unknown = state.unknown.iter().map(|span| (*span, "was reported as unknown"));
         let is_its_key = self.sole_lease() == Some(lease);
         let put_before = |read: &&Span| is_its_key && self.put_ns.is_some_and(|put_ns| put_ns < read.from_ns);
-        let gone = self.gone.iter().filter(put_before).map(|span| (*span, "had lost its key"));
-        let mut ends: Vec<(Span, &'static str)> = unknown.chain(gone).collect();
+        let nil_reads = self.nil_reads.iter().filter(put_before).map(|span| (*span, "had lost its key"));
+        let mut ends: Vec<(Span, &'static str)> = unknown.chain(nil_reads).collect();
         sort_by_numbers(&mut ends, |(span, _)| (span.to_ns, span.events[0]));
         ends
     }
 }
 
-/// A lease that did not last as it should have.
-struct Broken {
+struct Violation {
     what: String,
     events: Vec<u64>,
 }
 
-/// How long a lease lasts for sure after the invocation of its promise.
-pub(super) fn lasting_ns(ttl_ns: u64) -> u64 {
+/// Returns the guaranteed lifetime of a lease from the invocation of its promise.
+pub(super) fn guaranteed_ns(ttl_ns: u64) -> u64 {
     ttl_ns - ttl_ns.saturating_mul(DRIFT_PERCENT) / 100
 }
 
-/// What was asked for and has changed something, whatever it was: what proves that the system agreed on something meanwhile.
+/// Successful operations other than reads. Each proves that the system could commit.
 struct Updates {
-    /// When each was invoked, in order, and the first completion of those from there on.
+    /// Sorted invocation times. `first_to_ns[i]` is the earliest completion among updates `i..`.
     from_ns: Vec<u64>,
     first_to_ns: Vec<u64>,
 }
@@ -213,7 +210,7 @@ impl Updates {
         Updates { from_ns: spans.iter().map(|span| span.from_ns).collect(), first_to_ns }
     }
 
-    /// Whether one was invoked and has succeeded between two moments. O(log n).
+    /// Returns whether an update was invoked and completed within the open interval. O(log n).
     fn any_between(&self, after_ns: u64, before_ns: u64) -> bool {
         let first = self.from_ns.partition_point(|from_ns| *from_ns <= after_ns);
         self.first_to_ns.get(first).is_some_and(|to_ns| *to_ns < before_ns)
@@ -224,59 +221,62 @@ pub(super) fn milliseconds(ns: u64) -> u64 {
     ns / 1_000_000
 }
 
-/// The first end of a lease that came too early, and how many ends were looked at.
-fn too_early(
-    on_key: &OnKey,
+/// Returns the first early expiry of a lease. Adds the number of observations examined to `checked`.
+fn early_expiry(
+    key: &KeyState,
     lease: i64,
-    seen: &Seen,
+    state: &LeaseState,
     trusted_until_ns: u64,
     checked: &mut u64,
-) -> Option<Broken> {
-    let ttl_ns = seen.ttl_ns?;
-    let mut promises = seen.promises.clone();
+) -> Option<Violation> {
+    let ttl_ns = state.ttl_ns?;
+    let mut promises = state.promises.clone();
     promises.sort_unstable();
     let is_checked = |span: &Span| {
-        span.to_ns < trusted_until_ns && seen.revoked_ns.is_none_or(|revoked_ns| revoked_ns > span.to_ns)
+        span.to_ns < trusted_until_ns && state.revoked_ns.is_none_or(|revoked_ns| revoked_ns > span.to_ns)
     };
-    for (end, how) in on_key.ends(lease, seen).into_iter().filter(|(span, _)| is_checked(span)) {
+    for (end, how) in key.ends(lease, state).into_iter().filter(|(span, _)| is_checked(span)) {
         *checked += 1;
         let before = promises.partition_point(|promise| promise.from_ns <= end.to_ns);
         let Some(promise) = before.checked_sub(1).map(|last| promises[last]) else { continue };
         let passed_ns = end.to_ns - promise.from_ns;
-        if passed_ns < lasting_ns(ttl_ns) {
+        if passed_ns < guaranteed_ns(ttl_ns) {
             let what = format!(
                 "lease {lease} {how} {} ms after it was promised for {} ms",
                 milliseconds(passed_ns),
                 milliseconds(ttl_ns)
             );
-            return Some(Broken { what, events: promise.events.into_iter().chain(end.events).collect() });
+            return Some(Violation { what, events: promise.events.into_iter().chain(end.events).collect() });
         }
     }
     None
 }
 
-/// A key that is still there long after its lease should be over, as reads before `trusted_until_ns` show; `leaders_ns`: when leaders
-/// appeared, in order.
-fn never(
-    on_key: &OnKey,
+/// Returns a violation if reads before `trusted_until_ns` see the key long after its lease was due. `leaders_ns` has the sorted
+/// times of leader changes.
+fn missing_expiry(
+    key: &KeyState,
     lease: i64,
-    seen: &Seen,
+    state: &LeaseState,
     trusted_until_ns: u64,
     leaders_ns: &[u64],
     updates: &Updates,
-) -> Option<Broken> {
-    let ttl_ns = seen.ttl_ns.filter(|_| !seen.is_unsure && on_key.sole_lease() == Some(lease))?;
+) -> Option<Violation> {
+    let ttl_ns = state.ttl_ns.filter(|_| !state.has_unknown_keep_alive && key.sole_lease() == Some(lease))?;
     let apart_ns = APART.as_nanos() as u64;
     let is_late = |read: &&Span| {
-        let renewed =
-            seen.promises.iter().filter(|promise| promise.from_ns <= read.to_ns).map(|promise| promise.to_ns);
+        let renewed = state
+            .promises
+            .iter()
+            .filter(|promise| promise.from_ns <= read.to_ns)
+            .map(|promise| promise.to_ns);
         let leader_ns = leaders_ns[..leaders_ns.partition_point(|ns| *ns <= read.to_ns)].last().copied();
-        let calm_ns = renewed.chain(leader_ns).max().unwrap_or(u64::MAX);
-        let due_ns = calm_ns.saturating_add(ttl_ns);
+        let renewed_ns = renewed.chain(leader_ns).max().unwrap_or(u64::MAX);
+        let due_ns = renewed_ns.saturating_add(ttl_ns);
         let over_ns = due_ns.saturating_add(LATE.as_nanos() as u64);
         read.to_ns < trusted_until_ns && read.from_ns > over_ns && updates.any_between(due_ns, read.from_ns)
     };
-    let late: Vec<&Span> = on_key.there.iter().filter(is_late).collect();
+    let late: Vec<&Span> = key.value_reads.iter().filter(is_late).collect();
     let first = late.iter().min_by_key(|read| (read.to_ns, read.events))?;
     let second = late
         .iter()
@@ -287,18 +287,18 @@ fn never(
         LATE.as_secs(),
         milliseconds(ttl_ns)
     );
-    Some(Broken { what, events: first.events.into_iter().chain(second.events).collect() })
+    Some(Violation { what, events: first.events.into_iter().chain(second.events).collect() })
 }
 
-/// Until when the nodes' clocks were left alone, and until when everything was.
-pub(super) fn trusted(history: &History) -> (u64, u64) {
-    let first_ns = |is_one: &dyn Fn(&str) -> bool| {
-        let events = history.named(Process::NEMESIS).filter(|event| is_one(&event.f));
+/// Returns the times of the first clock fault and of the first fault of any kind; `u64::MAX` if there is none.
+pub(super) fn first_faults_ns(history: &History) -> (u64, u64) {
+    let first_ns = |matches: &dyn Fn(&str) -> bool| {
+        let events = history.named(Process::NEMESIS).filter(|event| matches(&event.f));
         events.map(|event| event.time_ns).min().unwrap_or(u64::MAX)
     };
-    // The others are what Jepsen's nemesis of clocks calls its operations.
-    let is_of_clocks = |f: &str| f.contains("clock") || ["bump", "strobe", "reset"].contains(&f);
-    (first_ns(&is_of_clocks), first_ns(&|_| true))
+    // `bump`, `strobe` and `reset` are the operations of Jepsen's clock nemesis.
+    let is_clock_fault = |f: &str| f.contains("clock") || ["bump", "strobe", "reset"].contains(&f);
+    (first_ns(&is_clock_fault), first_ns(&|_| true))
 }
 
 impl Checker for LeasesLast {
@@ -307,26 +307,27 @@ impl Checker for LeasesLast {
     }
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let (clocks_until_ns, all_until_ns) = trusted(history);
+        let (clocks_until_ns, all_until_ns) = first_faults_ns(history);
         let leaders = history.named(Process::OBSERVER).filter(|event| &*event.f == "leader");
         let leaders_ns: Vec<u64> = leaders.map(|event| event.time_ns).collect();
         let updates = Updates::of(history);
         let (mut leases, mut promises, mut checked) = (0_u64, 0_u64, 0_u64);
-        let mut broken: Vec<Broken> = Vec::new();
+        let mut violations: Vec<Violation> = Vec::new();
         for (_, operations) in history.by_key() {
-            let mut on_key = OnKey::default();
-            operations.iter().for_each(|operation| on_key.note(operation));
-            for (lease, seen) in &on_key.leases {
+            let mut key = KeyState::default();
+            operations.iter().for_each(|operation| key.record(operation));
+            for (lease, state) in &key.leases {
                 leases += 1;
-                promises += seen.promises.len() as u64;
-                broken.extend(too_early(&on_key, *lease, seen, clocks_until_ns, &mut checked));
-                broken.extend(never(&on_key, *lease, seen, all_until_ns, &leaders_ns, &updates));
+                promises += state.promises.len() as u64;
+                violations.extend(early_expiry(&key, *lease, state, clocks_until_ns, &mut checked));
+                violations.extend(missing_expiry(&key, *lease, state, all_until_ns, &leaders_ns, &updates));
             }
         }
-        // In the order in which they showed.
-        sort_by_numbers(&mut broken, |broken| (broken.events.last().copied().unwrap_or(0), 0));
-        let broken = broken.into_iter().map(|Broken { what, events }| Evidence::Broken { what, events });
+        // Report in order of detection.
+        sort_by_numbers(&mut violations, |violations| (violations.events.last().copied().unwrap_or(0), 0));
+        let violations =
+            violations.into_iter().map(|Violation { what, events }| Evidence::Broken { what, events });
         let counts = vec![("leases", leases.into()), ("promises", promises.into()), ("ends", checked.into())];
-        Ok(verdict(self.name(), counts, broken.collect()))
+        Ok(verdict(self.name(), counts, violations.collect()))
     }
 }

@@ -1,19 +1,19 @@
-//! [`LocksExclude`]: while a client holds a lock, no other one gets it.
+//! [`LocksExclude`]: mutual exclusion of locks within their TTL.
 //!
-//! What the operations are, [`crate::models::FencedRegister`] says. For that model a lock may be lost at any moment, because it ends by itself. This
-//! checker looks at the time for which it was given.
+//! [`crate::models::FencedRegister`] defines the operations. That model lets a lock expire at any moment; this checker enforces
+//! the TTL.
 //!
-//! An `acquire` that was answered `ok` is a promise, as a lease is ([`super::LeasesLast`] says why this is sound, and by which clocks). The lock is
-//! held until its time after the **invocation**, less [`super::DRIFT_PERCENT`], or until a `release` with its token was invoked that did not fail.
-//! An `acquire` of another process that began after the answer, and was `ok` before that end, is a violation. After the first fault of a clock,
-//! nothing is checked.
+//! An `acquire` that completed `ok` is a promise, like a lease grant (see [`super::LeasesLast`] for the soundness argument and
+//! the clock assumptions). The lock is held until its TTL, less [`super::DRIFT_PERCENT`], has passed since the **invocation**, or
+//! until a `release` with its token that did not fail is invoked. It is a violation if another process invokes an `acquire` after
+//! the first one completed, and succeeds while the lock is held. Nothing is checked after the first clock fault.
 //!
-//! In histories of other programs the unit of time is not known for sure, so there nothing is checked either. O(n log n) for n operations, if few
+//! Histories from other tools are not checked, because their time unit is uncertain. O(n log n) for n operations, if few
 //! processes hold a lock at a time.
 
 use labrys_history::{Completion, History, Operation, Process};
 
-use super::leases_last::{Span, lasting_ns, milliseconds, trusted};
+use super::leases_last::{Span, first_faults_ns, guaranteed_ns, milliseconds};
 use super::verdict;
 use crate::check::{CheckError, Checker, Context};
 use crate::sort::sort_by_numbers;
@@ -23,37 +23,36 @@ use crate::verdict::{CheckVerdict, Evidence};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LocksExclude;
 
-/// A lock that a process got.
+/// A successful acquisition.
 #[derive(Clone, Copy, Debug)]
-struct Held<'h> {
+struct Acquisition<'h> {
     process: &'h Process,
     token: i64,
     span: Span,
-    /// For how long it was given.
     ttl_ns: u64,
-    /// Until when no other process may get it.
+    /// End of the exclusive period.
     until_ns: u64,
 }
 
-impl<'h> Held<'h> {
-    fn of(operation: &Operation<'h>) -> Option<Held<'h>> {
+impl<'h> Acquisition<'h> {
+    fn of(operation: &Operation<'h>) -> Option<Acquisition<'h>> {
         let Completion::Ok { value, .. } = operation.completion() else { return None };
         if operation.f() != "acquire" {
             return None;
         }
         let (process, token, span) = (operation.process(), value.as_int()?, Span::of(operation)?);
         let ttl_ns = u64::try_from(operation.value().as_int()?).ok()?.saturating_mul(1_000_000);
-        let until_ns = span.from_ns.saturating_add(lasting_ns(ttl_ns));
-        Some(Held { process, token, span, ttl_ns, until_ns })
+        let until_ns = span.from_ns.saturating_add(guaranteed_ns(ttl_ns));
+        Some(Acquisition { process, token, span, ttl_ns, until_ns })
     }
 }
 
-/// All that processes held of one lock, in the order in which they asked for it.
-fn held<'h>(operations: &[Operation<'h>]) -> Vec<Held<'h>> {
-    let mut held: Vec<Held<'h>> = operations.iter().filter_map(Held::of).collect();
+/// Returns the acquisitions of one lock in invocation order.
+fn held<'h>(operations: &[Operation<'h>]) -> Vec<Acquisition<'h>> {
+    let mut held: Vec<Acquisition<'h>> = operations.iter().filter_map(Acquisition::of).collect();
     let has_effect = |release: &&Operation<'h>| !matches!(release.completion(), Completion::Fail { .. });
     let releases = operations.iter().filter(|operation| operation.f() == "release").filter(has_effect);
-    // By token, when it was first perhaps released.
+    // Tokens with the invocation times of releases that may have taken effect.
     let mut released: Vec<(i64, u64)> =
         releases.filter_map(|release| Some((release.value().as_int()?, release.invoke_time_ns()))).collect();
     released.sort_unstable();
@@ -66,18 +65,18 @@ fn held<'h>(operations: &[Operation<'h>]) -> Vec<Held<'h>> {
     held
 }
 
-/// A process that held the lock, and another one that got it then, before `trusted_until_ns`: the first such pair.
-fn overlap<'h>(held: &[Held<'h>], trusted_until_ns: u64) -> Option<[Held<'h>; 2]> {
+/// Returns the first pair of conflicting acquisitions before `trusted_until_ns`.
+fn overlap<'h>(held: &[Acquisition<'h>], trusted_until_ns: u64) -> Option<[Acquisition<'h>; 2]> {
     let mut by_end = held.to_vec();
     sort_by_numbers(&mut by_end, |held| (held.span.to_ns, held.span.events[1]));
     let mut answered = by_end.into_iter().peekable();
-    let mut holders: Vec<Held<'h>> = Vec::new();
+    let mut holders: Vec<Acquisition<'h>> = Vec::new();
     for next in held {
         while let Some(holder) = answered.next_if(|held| held.span.to_ns < next.span.from_ns) {
             holders.push(holder);
         }
         holders.retain(|holder| holder.until_ns > next.span.from_ns);
-        let is_excluded = |holder: &&Held<'h>| {
+        let is_excluded = |holder: &&Acquisition<'h>| {
             holder.process != next.process && next.span.to_ns < holder.until_ns.min(trusted_until_ns)
         };
         if let Some(holder) = holders.iter().find(is_excluded) {
@@ -93,8 +92,8 @@ impl Checker for LocksExclude {
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let (clocks_until_ns, _) = trusted(history);
-        let (mut acquired, mut broken) = (0_u64, Vec::new());
+        let (clocks_until_ns, _) = first_faults_ns(history);
+        let (mut acquired, mut violations) = (0_u64, Vec::new());
         let locks = if context.foreign { Vec::new() } else { history.by_key() };
         for (key, operations) in locks {
             let held = held(&operations);
@@ -109,8 +108,8 @@ impl Checker for LocksExclude {
                 milliseconds(next.span.to_ns - holder.span.from_ns)
             );
             let events = holder.span.events.into_iter().chain(next.span.events).collect();
-            broken.push(Evidence::Broken { what, events });
+            violations.push(Evidence::Broken { what, events });
         }
-        Ok(verdict(self.name(), vec![("acquired", acquired.into())], broken))
+        Ok(verdict(self.name(), vec![("acquired", acquired.into())], violations))
     }
 }

@@ -1,10 +1,9 @@
-//! Checkers of what must hold of the nodes themselves, whatever clients saw: a client history alone is weak evidence for many
-//! defects.
+//! Checkers of invariants beyond the workload's model: node state, availability, fault coverage, timing and the completeness of
+//! the run. Many defects are hard to detect from client operations alone.
 //!
-//! They read the observer's events ([`crate::observer`]). **Without such events they are valid**, with the statistic
-//! `events` at 0: a history from elsewhere, or a database that tells nothing of itself, must not become unknown for it, and
-//! that the run did exercise something is for [`crate::statistics`] and [`FaultsOverlapped`] to say. A reader who relies on
-//! one of them looks at the statistic.
+//! Most of them read observer events ([`crate::observer`]). **Without such events they pass**, with the statistic `events` at 0,
+//! so that foreign histories and systems that expose no internal state do not become unknown. [`crate::statistics`] and
+//! [`FaultsOverlapped`] check that the run exercised something.
 
 mod available;
 mod fault_coverage;
@@ -28,25 +27,25 @@ pub use run::{RUN_COMPLETED, RecordedFinding};
 
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// The most pieces of evidence that one of these checkers gives; the reason says how many there are.
+/// Maximum number of pieces of evidence per checker. The reason gives the total.
 const EVIDENCE_LIMIT: usize = 20;
 
-/// The verdict of a checker that counted something, and found `broken`, in order of the history.
+/// Builds a verdict from statistics and from violations in history order.
 fn verdict(
     checker: &str,
-    mut numbers: Vec<(&str, serde_json::Value)>,
-    mut broken: Vec<Evidence>,
+    mut statistics: Vec<(&str, serde_json::Value)>,
+    mut violations: Vec<Evidence>,
 ) -> CheckVerdict {
-    let more = match broken.len() {
+    let more = match violations.len() {
         0 | 1 => String::new(),
         several => format!(" (and {} more)", several - 1),
     };
-    let reason = match broken.first() {
+    let reason = match violations.first() {
         Some(Evidence::Broken { what, .. }) => format!("{what}{more}"),
         _ => String::new(),
     };
-    numbers.push(("broken", broken.len().into()));
-    let validity = if broken.is_empty() { Validity::Valid } else { Validity::Invalid };
-    broken.truncate(EVIDENCE_LIMIT);
-    CheckVerdict { evidence: broken, ..CheckVerdict::new(checker, validity, reason, numbers) }
+    statistics.push(("broken", violations.len().into()));
+    let validity = if violations.is_empty() { Validity::Valid } else { Validity::Invalid };
+    violations.truncate(EVIDENCE_LIMIT);
+    CheckVerdict { evidence: violations, ..CheckVerdict::new(checker, validity, reason, statistics) }
 }

@@ -1,4 +1,4 @@
-//! Checkers of what the observer saw of nodes and of the run, one function each ([`crate::observer`] has the events).
+//! Checkers of observer events about the nodes and their recovery. [`crate::observer`] defines the events.
 
 use labrys_history::{EventKind, History, Value};
 
@@ -7,7 +7,7 @@ use crate::check::{CheckError, Checker, Context};
 use crate::observer::{observed, reason_in_log, text};
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// A checker of events of the observer.
+/// A checker that is a plain function of observer events.
 #[derive(Clone, Copy, Debug)]
 pub struct Observed {
     pub(super) name: &'static str,
@@ -32,41 +32,41 @@ pub const ONE_LEADER_PER_TERM: Observed =
 /// State machine safety (figure 3 there): replicas that have applied the log up to the same index are in the same state.
 pub const REPLICAS_AGREE: Observed = Observed { name: "replicas-agree", check: replicas_agree };
 
-/// A node's process ends only when the harness ends it.
+/// A node's process exits only when the harness stops it.
 ///
-/// A node that crashed is *invalid*. A node that its environment ended (a full disk, somebody's `kill -9`; the harness says so) says nothing
-/// about itself, but what it would have done is not known either: *unknown*, with the statistic [`ENDED_BY_ENVIRONMENT`].
+/// A crash is *invalid*. An exit that the harness attributes to the environment (a full disk, an external `kill -9`) is
+/// *unknown*, and is counted in the statistic [`ENDED_BY_ENVIRONMENT`].
 pub const NO_CRASHES: Observed = Observed { name: "no-crashes", check: no_crashes };
 
-/// The statistic that counts the nodes' ends of which the environment was the cause.
+/// Name of the statistic that counts node exits caused by the environment.
 pub const ENDED_BY_ENVIRONMENT: &str = "ended-by-environment";
 
-/// No node says of itself that an invariant of its own is broken.
+/// No node reports a violation of its own invariants.
 pub const NODE_INVARIANTS: Observed = Observed { name: "node-invariants", check: node_invariants };
 
-/// Once all faults are undone, the system comes back. One that does not is not known to be right, for what it would have answered was never
-/// seen: *unknown*, not invalid. One that came back, and then failed the liveness check that was asked for, is *invalid*.
+/// The system recovers once all faults are undone. If it does not, its final state cannot be observed, and the verdict is
+/// *unknown*. If it recovers and then fails a requested liveness check, the verdict is *invalid*.
 pub const RECOVERY: Observed = Observed { name: "recovery", check: recovery };
 
-/// When the system had recovered, every key was read once more.
+/// After recovery, every key is read once more.
 ///
-/// A write that was acknowledged and then lost may have been seen by nobody since: only the last read of its key shows it. A run
-/// that did not get that read has not looked, and is *unknown*. From a system that had not recovered, answers cannot be wanted. A history that
-/// says nothing of final operations is valid here, with the statistic `keys` at 0. O(n log n) for n operations.
+/// Only a final read can reveal the loss of an acknowledged write that no later operation observed, so a missing final read makes
+/// the run *unknown*. No reads are required of a system that did not recover. A history without a `final-reads` event is valid,
+/// with the statistic `keys` at 0. O(n log n) for n operations.
 pub const FINAL_READS: Observed = Observed { name: "final-reads", check: final_reads };
 
-/// How many keys a reason names.
+/// Maximum number of keys listed in a reason.
 const NAMED_KEYS: usize = 5;
 
-/// Something with a number: what must be the same for all with that number, and how it is told.
-type Numbered = (i64, String, String);
+/// A term or log index, the value that must be unique for it, and a description of the observation.
+type Claim = (i64, String, String);
 
 fn one_leader_per_term(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let seen = observed(history, "leader", "{node: string, term: integer}", |value| {
         let node = text(value, "node")?;
         Some((value.get("term")?.as_int()?, node.clone(), node))
     })?;
-    Ok(differing(name, seen, |term, nodes| {
+    Ok(check_agreement(name, seen, |term, nodes| {
         format!("term {term} had {} leaders: {}", nodes.len(), nodes.join(", "))
     }))
 }
@@ -78,21 +78,21 @@ fn replicas_agree(history: &History, name: &str) -> Result<CheckVerdict, CheckEr
         let state = format!("{node} has {digest}");
         Some((value.get("applied")?.as_int()?, digest, state))
     })?;
-    Ok(differing(name, seen, |index, states| {
+    Ok(check_agreement(name, seen, |index, states| {
         format!("replicas differ at index {index}: {}", states.join(", "))
     }))
 }
 
-/// The verdict on things that are wrong where they differ and have one number; those of the least number come first.
-fn differing(
+/// Reports each term or index that has conflicting values, in ascending order.
+fn check_agreement(
     checker: &str,
-    mut seen: Vec<(u64, Numbered)>,
-    in_words: fn(i64, &[&str]) -> String,
+    mut seen: Vec<(u64, Claim)>,
+    describe: fn(i64, &[&str]) -> String,
 ) -> CheckVerdict {
     seen.sort_by_key(|(_, (number, ..))| *number);
-    let mut broken = Vec::new();
+    let mut violations = Vec::new();
     for equal in seen.chunk_by(|(_, a), (_, b)| a.0 == b.0) {
-        let mut first: Vec<&(u64, Numbered)> = Vec::new();
+        let mut first: Vec<&(u64, Claim)> = Vec::new();
         for one in equal {
             if first.iter().all(|other| other.1.1 != one.1.1) {
                 first.push(one);
@@ -100,11 +100,12 @@ fn differing(
         }
         if first.len() > 1 {
             let words: Vec<&str> = first.iter().map(|(_, (.., words))| words.as_str()).collect();
-            let what = in_words(first[0].1.0, &words);
-            broken.push(Evidence::Broken { what, events: first.iter().map(|(event, _)| *event).collect() });
+            let what = describe(first[0].1.0, &words);
+            violations
+                .push(Evidence::Broken { what, events: first.iter().map(|(event, _)| *event).collect() });
         }
     }
-    verdict(checker, vec![("events", seen.len().into())], broken)
+    verdict(checker, vec![("events", seen.len().into())], violations)
 }
 
 fn no_crashes(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
@@ -152,9 +153,9 @@ fn node_invariants(history: &History, name: &str) -> Result<CheckVerdict, CheckE
     let seen = observed(history, "invariant", "{node: string, what: string}", |value| {
         Some(format!("{} says: {}", text(value, "node")?, text(value, "what")?))
     })?;
-    let broken: Vec<Evidence> =
+    let violations: Vec<Evidence> =
         seen.into_iter().map(|(event, what)| Evidence::Broken { what, events: vec![event] }).collect();
-    Ok(verdict(name, vec![("events", broken.len().into())], broken))
+    Ok(verdict(name, vec![("events", violations.len().into())], violations))
 }
 
 fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
@@ -162,9 +163,9 @@ fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
         let Some(Value::Bool(recovered)) = value.get("recovered") else { return None };
         Some((*recovered, text(value, "what")?, value.get("after_ms").and_then(Value::as_int)))
     })?;
-    let mut numbers = vec![("events", seen.len().into())];
+    let mut statistics = vec![("events", seen.len().into())];
     if let Some((_, (_, _, Some(after_ms)))) = seen.last() {
-        numbers.push(("recovery_ms", (*after_ms).into()));
+        statistics.push(("recovery_ms", (*after_ms).into()));
     }
     let liveness = observed(history, "liveness", "{passed: boolean, what: string}", |value| {
         let Some(Value::Bool(passed)) = value.get("passed") else { return None };
@@ -174,11 +175,11 @@ fn recovery(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
     let (validity, reason) = match (failed, liveness.into_iter().next()) {
         (Some((_, (_, what, _))), _) => (Validity::Unknown, what),
         (None, Some((event, (false, what)))) => {
-            return Ok(verdict(name, numbers, vec![Evidence::Broken { what, events: vec![event] }]));
+            return Ok(verdict(name, statistics, vec![Evidence::Broken { what, events: vec![event] }]));
         }
         (None, passed) => (Validity::Valid, passed.map(|(_, (_, what))| what).unwrap_or_default()),
     };
-    Ok(CheckVerdict::new(name, validity, reason, numbers))
+    Ok(CheckVerdict::new(name, validity, reason, statistics))
 }
 
 fn final_reads(history: &History, name: &str) -> Result<CheckVerdict, CheckError> {
@@ -198,9 +199,9 @@ fn final_reads(history: &History, name: &str) -> Result<CheckVerdict, CheckError
         }
     }
     missing.sort_unstable();
-    let numbers = vec![("keys", keys.into()), ("keys-without-final-read", missing.len().into())];
+    let statistics = vec![("keys", keys.into()), ("keys-without-final-read", missing.len().into())];
     let validity = if missing.is_empty() { Validity::Valid } else { Validity::Unknown };
-    Ok(CheckVerdict::new(name, validity, without_final_read(&missing, keys), numbers))
+    Ok(CheckVerdict::new(name, validity, without_final_read(&missing, keys), statistics))
 }
 
 fn without_final_read(missing: &[Option<&Value>], keys: usize) -> String {

@@ -16,7 +16,7 @@ impl UserCommands {
     /// The names of the commands that do not replace a command of the system.
     pub fn own_names(&self) -> Vec<String> {
         let is_own =
-            |name: &&String| NodeCommandName::OF_SYSTEMS.iter().all(|command| command.key() != name.as_str());
+            |name: &&String| NodeCommandName::STANDARD.iter().all(|command| command.key() != name.as_str());
         self.0.keys().filter(is_own).cloned().collect()
     }
 

@@ -1,12 +1,12 @@
-//! Commands to a disk, and its answers: files beside each other on the node's host.
+//! The file-based protocol of the disk process. All files are in one directory on the node's host.
 //!
-//! | file | who writes it | what is in it |
+//! | file | writer | content |
 //! | --- | --- | --- |
-//! | `disk.json` | the injectors, each time as a whole | [`DiskCommand`]: what holds now; the disk goes when the file does |
+//! | `disk.json` | the injectors, atomically | [`DiskCommand`]: the desired state. Removing the file stops the disk |
 //! | `disk.json.answer` | the disk, after each command | [`DiskAnswer`] |
-//! | `disk.json.errors` | the disk, line by line | [`DiskError`]: the processes that have met a fault |
-//! | `disk.json.log` | the disk | why it ended, if it should not have |
-//! | `disk.json.ext4` | the kernel | the image of the file system, if it is a real one |
+//! | `disk.json.errors` | the disk, line by line | [`DiskError`]: the processes that a fault has hit |
+//! | `disk.json.log` | the disk | its error output |
+//! | `disk.json.ext4` | the kernel | the file system image, for [`DiskKind::Ext4`] |
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,28 +17,28 @@ use serde::{Deserialize, Serialize};
 
 pub use super::volume::Lost;
 use crate::faults::{DiskFault, PowerLoss};
-use crate::files::beside;
+use crate::files::with_suffix;
 use crate::host::ProcessIdentity;
 use crate::poll::Patience;
 
-/// What a disk is made of.
+/// The implementation of a node's fault-injecting disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskKind {
-    /// A file system in a process of ours, which keeps what POSIX promises and no more, and can do everything that a fault asks for.
+    /// A FUSE file system with the weakest durability that POSIX allows. Supports all disk faults.
     #[default]
     Fuse,
-    /// The same; but a sync of any file makes all earlier changes of names durable, too, as the journals of ext4 and XFS do.
+    /// Like `Fuse`, but syncing any file also makes earlier directory changes durable, as the journals of ext4 and XFS do.
     Journaled,
-    /// A real ext4 in a file, by way of a loop device: for root, and for losses of power alone.
+    /// A real ext4 on a loop device. Requires root and supports only power cuts.
     Ext4,
 }
 
 impl DiskKind {
-    /// Every kind.
+    /// All kinds.
     pub const ALL: [DiskKind; 3] = [DiskKind::Fuse, DiskKind::Journaled, DiskKind::Ext4];
 
-    /// How long its process is waited for: a real one is made, unmounted and mounted by programs that wait for the machine's own disk.
+    /// Scales the timeouts. ext4 takes longer, because mkfs, mount and umount wait for the machine's own disk.
     pub(super) fn patience(self, patience: Patience) -> Patience {
         match self {
             DiskKind::Fuse | DiskKind::Journaled => patience,
@@ -69,41 +69,41 @@ impl FromStr for DiskKind {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum DiskAct {
-    /// The power is lost, once, and is off as long as it is in the command: nothing can be read or written.
+pub(crate) enum DiskAction {
+    /// Cuts the power once. All I/O fails while the action remains in the command.
     PowerCut {
         loss: PowerLoss,
-        /// Of what survives.
+        /// Determines which unsynced data survives.
         seed: u64,
-        /// Who uses the disk: a real file system kills it.
+        /// The daemon. With ext4, the disk process kills it.
         process: Option<ProcessIdentity>,
-        /// Then, in microseconds of CLOCK_MONOTONIC, so that several real file systems of a machine lose power at once; at once if it is over.
+        /// Time of the cut on CLOCK_MONOTONIC, so that several ext4 disks lose power together. A past time means now.
         at_us: Option<u64>,
     },
-    /// As long as it is in the command. The seed is for the places of the corruption.
+    /// Active while it remains in the command. The seed determines the location of corruption.
     Fault { fault: DiskFault, seed: u64 },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct DiskCommand {
-    /// The directory that the disk is mounted over.
+    /// The mount point.
     pub directory: PathBuf,
     pub kind: DiskKind,
-    /// Larger with each command.
+    /// Sequence number.
     pub serial: u64,
-    /// By the number of the fault.
-    pub acts: BTreeMap<u64, DiskAct>,
+    /// Active actions by fault id.
+    pub acts: BTreeMap<u64, DiskAction>,
 }
 
-/// What an act came to at the moment when it was first ordered.
+/// The result of starting an action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiskOutcome {
     /// Operations fail or are slow from now on.
     Holds,
-    /// The power is off, and who uses the disk was sent SIGKILL; what was lost shows with the next command.
+    /// The power is off and the daemon has been sent SIGKILL. The next command reports the loss.
     PowerOff,
     PowerLost(Lost),
-    /// Bytes of this file, by its path on the disk, have gone wrong from here on.
+    /// A range of a file was corrupted. The path is relative to the mount point.
     Corrupted {
         file: String,
         offset: u64,
@@ -113,9 +113,9 @@ pub(crate) enum DiskOutcome {
     Failed(String),
 }
 
-/// A line of `disk.json.errors`: a process in which a fault has caused an error, or that has read what had gone wrong.
+/// A line of `disk.json.errors`: a process that got an injected error or read corrupted data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the names of the fields say what they are")]
+#[allow(missing_docs, reason = "self-explanatory fields")]
 pub struct DiskError {
     pub pid: i32,
     pub fault_id: u64,
@@ -123,25 +123,25 @@ pub struct DiskError {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DiskAnswer {
-    /// Of the command that it has carried out.
+    /// Sequence number of the last executed command.
     pub serial: u64,
-    /// The disk's own; `None` before it has answered.
+    /// The disk process; `None` before its first response.
     pub process: Option<ProcessIdentity>,
-    /// By the number of the fault: how many operations went otherwise than they should.
+    /// Number of affected operations, by fault id.
     pub operations: BTreeMap<u64, u64>,
-    /// By the number of the fault: what it came to.
+    /// Outcomes by fault id.
     pub outcomes: BTreeMap<u64, DiskOutcome>,
-    /// How many syncs of files have succeeded, from the beginning.
+    /// Total number of successful file syncs.
     pub syncs: u64,
-    /// Why the power is not back, though it should be.
+    /// The error, if power could not be restored.
     pub still_off: Option<String>,
 }
 
-/// The file in which the disk lists processes with errors, by its command file.
+/// Returns the path of the disk's log of [`DiskError`]s.
 pub fn errors_file(command_file: &Path) -> PathBuf {
-    beside(command_file, ".errors")
+    with_suffix(command_file, ".errors")
 }
 
 pub(super) fn image_file(command_file: &Path) -> PathBuf {
-    beside(command_file, ".ext4")
+    with_suffix(command_file, ".ext4")
 }

@@ -1,12 +1,12 @@
-//! Bytes that go wrong by themselves: where, how, and back again.
+//! Injects silent data corruption, and reverts it.
 //!
-//! Corruption is placed where files are settled ([`super::unsynced`]): uniformly over all such bytes, and never in anything that
-//! a file's last sync made durable or that no sync has yet. A log without a second copy cannot tell damage there from a write
-//! that a crash interrupted (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018), so nobody could
-//! be blamed for what follows. A file that is cut short begins to be so where it is settled; what the last sync made durable goes
-//! with the rest.
+//! The location is uniform over the settled bytes of all files ([`super::unsynced`]). Data that is unsynced, or that a file's
+//! last sync made durable, is never corrupted: a log without redundancy cannot distinguish damage there from a torn write
+//! (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018), so the system could not be blamed for
+//! the result. A truncation starts in the settled range and removes everything after it.
 //!
-//! Corruption is undone where it still is: what a program has written over, cut off or removed since then is its own.
+//! Corruption is reverted only where it is still present, not where the program has since overwritten, truncated or removed the
+//! data.
 
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -16,58 +16,58 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom;
 
 use super::names::Ino;
-use super::unsynced::{Past, SECTOR_BYTES};
+use super::unsynced::{SECTOR_BYTES, SyncedWrite};
 use super::volume::Volume;
 use crate::faults::DiskFault;
 
-/// How often other chunks are chosen if those chosen are equal.
-const TRIES: usize = 32;
+/// Number of attempts to find a corruption that changes something.
+const MAX_ATTEMPTS: usize = 32;
 
-/// A place at which a file has gone wrong.
+/// A corrupted range of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Piece {
+pub(super) struct CorruptedRange {
     pub ino: Ino,
     pub offset: u64,
-    pub was: Vec<u8>,
-    /// What is there. Nothing: the file ends here.
-    pub is: Vec<u8>,
+    pub original: Vec<u8>,
+    /// The bytes now on disk. Empty if the file was truncated at `offset`.
+    pub replacement: Vec<u8>,
 }
 
-impl Piece {
+impl CorruptedRange {
     fn end(&self) -> u64 {
-        if self.is.is_empty() { u64::MAX } else { self.offset + self.is.len() as u64 }
+        if self.replacement.is_empty() { u64::MAX } else { self.offset + self.replacement.len() as u64 }
     }
 
-    fn overlaps(&self, other: &Piece) -> bool {
+    fn overlaps(&self, other: &CorruptedRange) -> bool {
         self.ino == other.ino && self.offset < other.end() && other.offset < self.end()
     }
 
-    pub fn is_met(&self, ino: Ino, offset: u64, length: u64) -> bool {
+    pub fn intersects(&self, ino: Ino, offset: u64, length: u64) -> bool {
         ino == self.ino && offset < self.end() && self.offset < offset.saturating_add(length)
     }
 }
 
-/// Makes something go wrong: where. Nothing, if there is nothing that could. Not where something has gone wrong already
-/// (`corrupted`): what should be there would not be known any more when the first of both is over.
+/// Injects a corruption and returns the affected ranges; none if nothing can be corrupted. Avoids the ranges in `corrupted`,
+/// because overlapping corruptions could not be reverted independently.
 pub(super) fn corrupt(
     volume: &mut Volume,
     fault: DiskFault,
-    corrupted: &[&Piece],
+    corrupted: &[&CorruptedRange],
     rng: &mut Rng,
-) -> io::Result<Vec<Piece>> {
-    let sound: Vec<(Ino, u64)> = volume
+) -> io::Result<Vec<CorruptedRange>> {
+    let settled_files: Vec<(Ino, u64)> = volume
         .files()
         .into_iter()
         .map(|(ino, length)| (ino, volume.unsynced(ino).map_or(0, |unsynced| unsynced.settled(length))))
         .filter(|(_, length)| *length > 0)
         .collect();
     let mut pieces = Vec::new();
-    for _ in 0..TRIES {
-        let Ok(&(ino, length)) = sound.choose_weighted(rng, |(_, length)| *length) else { break };
+    for _ in 0..MAX_ATTEMPTS {
+        let Ok(&(ino, length)) = settled_files.choose_weighted(rng, |(_, length)| *length) else { break };
         pieces = match fault {
             DiskFault::FlipBit => flip(volume, ino, length, rng)?,
-            DiskFault::Truncate => cut_short(volume, ino, length, rng)?,
-            DiskFault::StaleChunk => stale(volume, &sound, rng)?,
+            DiskFault::Truncate => truncate(volume, ino, length, rng)?,
+            DiskFault::StaleChunk => stale(volume, &settled_files, rng)?,
             DiskFault::SwapChunks => swap(volume, ino, length, rng)?,
             _ => Vec::new(),
         };
@@ -78,96 +78,100 @@ pub(super) fn corrupt(
     }
     for piece in &pieces {
         let (file, _) = volume.file(piece.ino)?;
-        match piece.is.is_empty() {
+        match piece.replacement.is_empty() {
             true => file.set_len(piece.offset)?,
-            false => file.write_all_at(&piece.is, piece.offset)?,
+            false => file.write_all_at(&piece.replacement, piece.offset)?,
         }
     }
     Ok(pieces)
 }
 
-/// Puts back what should be there, where nobody has written since; how many bytes that are.
-pub(super) fn restore(volume: &mut Volume, pieces: &[Piece]) -> io::Result<u64> {
+/// Restores the ranges that have not been overwritten since, and returns the number of bytes restored.
+pub(super) fn restore(volume: &mut Volume, pieces: &[CorruptedRange]) -> io::Result<u64> {
     let mut restored = 0;
     for piece in pieces {
         if volume.unsynced(piece.ino).is_none() {
-            // The file is gone.
+            // The file has been removed.
             continue;
         }
         let (file, _) = volume.file(piece.ino)?;
-        let is_there = match piece.is.is_empty() {
+        let is_intact = match piece.replacement.is_empty() {
             true => file.metadata()?.len() == piece.offset,
             false => {
-                let mut found = vec![0; piece.is.len()];
-                file.read_exact_at(&mut found, piece.offset).is_ok() && found == piece.is
+                let mut found = vec![0; piece.replacement.len()];
+                file.read_exact_at(&mut found, piece.offset).is_ok() && found == piece.replacement
             }
         };
-        if is_there {
-            file.write_all_at(&piece.was, piece.offset)?;
-            restored += piece.was.len() as u64;
+        if is_intact {
+            file.write_all_at(&piece.original, piece.offset)?;
+            restored += piece.original.len() as u64;
         }
     }
     Ok(restored)
 }
 
-fn flip(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<Piece>> {
+fn flip(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
     let (offset, bit) = (rng.random_range(0..length), rng.random_range(0..8));
-    let was = volume.read(ino, offset, 1)?;
-    let is = was.iter().map(|byte| byte ^ (1 << bit)).collect();
-    Ok(vec![Piece { ino, offset, was, is }])
+    let original = volume.read(ino, offset, 1)?;
+    let replacement = original.iter().map(|byte| byte ^ (1 << bit)).collect();
+    Ok(vec![CorruptedRange { ino, offset, original, replacement }])
 }
 
-fn cut_short(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<Piece>> {
+fn truncate(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
     if volume.unsynced(ino).is_none_or(|unsynced| !unsynced.is_empty()) {
-        // What is taken back at a loss of power would be taken back at the wrong place.
+        // A power cut would roll back the unsynced changes at the wrong offsets.
         return Ok(Vec::new());
     }
     let offset = rng.random_range(0..length);
     let rest = volume.metadata(ino)?.len() - offset;
-    let was = volume.read(ino, offset, usize::try_from(rest).map_err(io::Error::other)?)?;
-    Ok(vec![Piece { ino, offset, was, is: Vec::new() }])
+    let original = volume.read(ino, offset, usize::try_from(rest).map_err(io::Error::other)?)?;
+    Ok(vec![CorruptedRange { ino, offset, original, replacement: Vec::new() }])
 }
 
-/// A chunk of what a sync has written, as it was before; of any file, if there is one.
-fn stale(volume: &mut Volume, sound: &[(Ino, u64)], rng: &mut Rng) -> io::Result<Vec<Piece>> {
-    let mut candidates: Vec<(Ino, Past)> = Vec::new();
-    for (ino, length) in sound {
+/// Reverts one sector of a synced write, in any file, to its previous content (a lost write).
+fn stale(
+    volume: &mut Volume,
+    settled_files: &[(Ino, u64)],
+    rng: &mut Rng,
+) -> io::Result<Vec<CorruptedRange>> {
+    let mut candidates: Vec<(Ino, SyncedWrite)> = Vec::new();
+    for (ino, length) in settled_files {
         let past = volume.unsynced(*ino).into_iter().flat_map(|unsynced| unsynced.past());
         let settled = past.filter(|past| past.length > 0 && past.offset + past.length <= *length);
         candidates.extend(settled.map(|past| (*ino, past.clone())));
     }
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let Some((ino, past)) = candidates.choose(rng) else { break };
         let sector =
             rng.random_range(past.offset / SECTOR_BYTES..=(past.offset + past.length - 1) / SECTOR_BYTES);
         let from = past.offset.max(sector * SECTOR_BYTES);
         let to = (past.offset + past.length).min((sector + 1) * SECTOR_BYTES);
-        let was = volume.read(*ino, from, usize::try_from(to - from).map_err(io::Error::other)?)?;
+        let original = volume.read(*ino, from, usize::try_from(to - from).map_err(io::Error::other)?)?;
         let before =
             |at: u64| usize::try_from(at - past.offset).ok().and_then(|at| past.old.get(at)).copied();
-        let is: Vec<u8> = (from..to).map(|at| before(at).unwrap_or(0)).collect();
-        if was != is {
-            return Ok(vec![Piece { ino: *ino, offset: from, was, is }]);
+        let replacement: Vec<u8> = (from..to).map(|at| before(at).unwrap_or(0)).collect();
+        if original != replacement {
+            return Ok(vec![CorruptedRange { ino: *ino, offset: from, original, replacement }]);
         }
     }
     Ok(Vec::new())
 }
 
-fn swap(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<Piece>> {
+fn swap(volume: &mut Volume, ino: Ino, length: u64, rng: &mut Rng) -> io::Result<Vec<CorruptedRange>> {
     let sectors = length / SECTOR_BYTES;
     if sectors < 2 {
         return Ok(Vec::new());
     }
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let (one, other) = (rng.random_range(0..sectors), rng.random_range(0..sectors));
         let mut read = |sector: u64| volume.read(ino, sector * SECTOR_BYTES, SECTOR_BYTES as usize);
         let (first, second) = (read(one)?, read(other)?);
         if first != second {
-            let piece = |sector, was: &Vec<u8>, is: &Vec<u8>| Piece {
+            let piece = |sector, original: &Vec<u8>, replacement: &Vec<u8>| CorruptedRange {
                 ino,
                 offset: sector * SECTOR_BYTES,
-                was: was.clone(),
-                is: is.clone(),
+                original: original.clone(),
+                replacement: replacement.clone(),
             };
             return Ok(vec![piece(one, &first, &second), piece(other, &second, &first)]);
         }
@@ -214,21 +218,21 @@ mod tests {
             unsynced.sync(unsynced.mark());
         }
 
-        /// The first and the last place at which one of many bits flips, each flipped back at once.
-        fn corrupted_places(&mut self) -> Option<(u64, u64)> {
-            let mut places = Vec::new();
+        /// Flips and restores many bits, and returns the lowest and highest offsets hit.
+        fn corrupted_range(&mut self) -> Option<(u64, u64)> {
+            let mut offsets = Vec::new();
             for seed in 0..200 {
                 let pieces = corrupt(&mut self.volume, DiskFault::FlipBit, &[], &mut Seed(seed).rng());
                 let pieces = pieces.unwrap();
-                places.extend(pieces.iter().map(|piece| piece.offset));
+                offsets.extend(pieces.iter().map(|piece| piece.offset));
                 restore(&mut self.volume, &pieces).unwrap();
             }
-            Some((*places.iter().min()?, *places.iter().max()?))
+            Some((*offsets.iter().min()?, *offsets.iter().max()?))
         }
 
-        /// Corruption is placed everywhere before `end`, which is more than a few bytes, and not behind it.
+        /// Asserts that corruption covers the range before `end`, and nothing after it.
         fn expect_corruption_before(&mut self, end: u64) {
-            let (first, last) = self.corrupted_places().expect("a corruption");
+            let (first, last) = self.corrupted_range().expect("a corruption");
             assert!(first < end / 20 && last < end && last > end - end / 20, "{first} to {last}, not {end}");
         }
     }
@@ -237,11 +241,11 @@ mod tests {
     fn corruption_spares_what_the_last_sync_made_durable_and_what_no_sync_has() {
         let mut bench = Bench::new();
         (0..30).for_each(|number| bench.write(number * 100, 100));
-        assert_eq!(bench.corrupted_places(), None, "no sync yet");
+        assert_eq!(bench.corrupted_range(), None, "no sync yet");
         bench.sync();
-        assert_eq!(bench.corrupted_places(), None, "all of it was made durable by one sync");
+        assert_eq!(bench.corrupted_range(), None, "all of it was made durable by one sync");
         (30..40).for_each(|number| bench.write(number * 100, 100));
-        assert_eq!(bench.corrupted_places(), None, "the sync before is still the last one");
+        assert_eq!(bench.corrupted_range(), None, "the sync before is still the last one");
         bench.sync();
         bench.expect_corruption_before(3_000);
         bench.sync();
@@ -270,10 +274,10 @@ mod tests {
         let mut bench = Bench::new();
         bench.write(0, 1_000);
         bench.sync();
-        // More than is held in memory.
+        // Exceeds the in-memory limit and forces a write-back.
         bench.write(1_000, 65 << 20);
         assert!(bench.volume.unsynced(bench.ino).unwrap().is_empty(), "it was written back");
-        assert_eq!(bench.corrupted_places(), None);
+        assert_eq!(bench.corrupted_range(), None);
         bench.sync();
         bench.expect_corruption_before(1_000);
         bench.write(2_000, 10);
@@ -290,9 +294,9 @@ mod tests {
         });
         bench.expect_corruption_before(2_000);
         bench.resize(2_000);
-        assert_eq!(bench.corrupted_places(), None);
+        assert_eq!(bench.corrupted_range(), None);
         bench.sync();
-        assert_eq!(bench.corrupted_places(), None);
+        assert_eq!(bench.corrupted_range(), None);
         bench.write(2_000, 1_000);
         bench.sync();
         bench.expect_corruption_before(2_000);
@@ -313,10 +317,10 @@ mod tests {
             bench.write(3_000, 5_000);
             bench.volume.lose_power(loss, &mut Seed(5).rng()).unwrap();
             bench.expect_corruption_before(2_000);
-            // It ends somewhere; what is written there, or behind it, is what the next sync makes durable.
+            // The surviving length is random. The next sync protects what is written at or after it.
             bench.write(8_000, 1_000);
             bench.sync();
-            let (_, last) = bench.corrupted_places().expect("a corruption");
+            let (_, last) = bench.corrupted_range().expect("a corruption");
             assert!((2_000..8_000).contains(&last), "{loss:?}: {last}");
         }
     }
@@ -330,22 +334,22 @@ mod tests {
                 unsynced.write(file, u64::from(number) * 700, &[number + 1; 700]).unwrap();
                 unsynced.sync(unsynced.mark());
             }
-            let right = bench.volume.read(bench.ino, 0, 10_000).unwrap();
+            let expected = bench.volume.read(bench.ino, 0, 10_000).unwrap();
             let mut rng = Seed(seed).rng();
-            let mut all: Vec<Vec<Piece>> = Vec::new();
+            let mut all: Vec<Vec<CorruptedRange>> = Vec::new();
             for fault in
                 [DiskFault::SwapChunks, DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::FlipBit]
             {
-                let corrupted: Vec<&Piece> = all.iter().flatten().collect();
+                let corrupted: Vec<&CorruptedRange> = all.iter().flatten().collect();
                 let pieces = corrupt(&mut bench.volume, fault, &corrupted, &mut rng).unwrap();
                 all.push(pieces);
             }
-            assert!(bench.volume.read(bench.ino, 0, 10_000).unwrap() != right);
-            // In the order in which they came, in which what overlaps would not be found as it was left.
+            assert!(bench.volume.read(bench.ino, 0, 10_000).unwrap() != expected);
+            // Restore in injection order, which would fail if the ranges overlapped.
             for pieces in all {
                 restore(&mut bench.volume, &pieces).unwrap();
             }
-            assert!(bench.volume.read(bench.ino, 0, 10_000).unwrap() == right, "seed {seed}");
+            assert!(bench.volume.read(bench.ino, 0, 10_000).unwrap() == expected, "seed {seed}");
         }
     }
 
@@ -356,7 +360,7 @@ mod tests {
         let volume = Volume::open(directory.path()).unwrap();
         let ino = volume.lookup(ROOT, OsStr::new("log")).unwrap();
         let mut bench = Bench { _directory: directory, volume, ino };
-        assert_eq!(bench.corrupted_places(), None);
+        assert_eq!(bench.corrupted_range(), None);
         bench.write(1_000, 100);
         bench.sync();
         bench.expect_corruption_before(1_000);

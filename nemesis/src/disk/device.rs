@@ -1,4 +1,4 @@
-//! The disk itself: what it does when a program wants something, with its faults between the request and the volume.
+//! The disk's state: applies the active faults to each request before passing it to the volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use fuser::{FileAttr, FileType, INodeNo, Request, TimeOrNow};
 use nix::errno::Errno;
 
-use super::corruption::Piece;
+use super::corruption::CorruptedRange;
 use super::faults::{ActiveFaults, Failure, Operation};
 use super::names::Ino;
 use super::volume::Volume;
@@ -19,13 +19,13 @@ use super::volume::Volume;
 pub(super) struct Disk {
     pub volume: Volume,
     pub faults: ActiveFaults,
-    /// What has gone wrong, by fault.
-    pub corrupted: BTreeMap<u64, Vec<Piece>>,
+    /// Corrupted ranges by fault id.
+    pub corrupted: BTreeMap<u64, Vec<CorruptedRange>>,
     pub syncs: u64,
-    /// The faults that keep the power off: nothing is done as long as there is one.
+    /// Ids of the active power cuts. All I/O fails while there is one.
     pub without_power: BTreeSet<u64>,
     pub losses: u64,
-    /// Directories that somebody reads, as they were when he began.
+    /// Snapshots of open directories, by handle.
     pub listings: BTreeMap<u64, Vec<(OsString, Ino, bool)>>,
     pub next_listing: u64,
 }
@@ -45,13 +45,13 @@ impl Disk {
     }
 
     pub fn refuse(&mut self, operation: Operation, request: &Request) -> io::Result<()> {
-        self.needs_power()?;
+        self.check_power()?;
         let failure = self.faults.failure(operation, request.pid());
         failure.map_or(Ok(()), |failure| Err(failure.errno().into()))
     }
 
-    /// Whoever still wants something of a disk without power is dying; what he wants must not be done after the loss.
-    fn needs_power(&self) -> io::Result<()> {
+    /// Fails without power: requests of the dying process must not take effect after the cut.
+    fn check_power(&self) -> io::Result<()> {
         if self.without_power.is_empty() { Ok(()) } else { Err(Errno::EIO.into()) }
     }
 
@@ -61,16 +61,17 @@ impl Disk {
 
     pub fn read(&mut self, request: &Request, ino: Ino, offset: u64, length: u32) -> io::Result<Vec<u8>> {
         self.refuse(Operation::Read, request)?;
-        let is_met =
-            |pieces: &Vec<Piece>| pieces.iter().any(|piece| piece.is_met(ino, offset, u64::from(length)));
+        let intersects = |pieces: &Vec<CorruptedRange>| {
+            pieces.iter().any(|piece| piece.intersects(ino, offset, u64::from(length)))
+        };
         let met: Vec<u64> =
-            self.corrupted.iter().filter(|(_, pieces)| is_met(pieces)).map(|(id, _)| *id).collect();
-        met.into_iter().for_each(|id| self.faults.met_by(id, request.pid()));
+            self.corrupted.iter().filter(|(_, pieces)| intersects(pieces)).map(|(id, _)| *id).collect();
+        met.into_iter().for_each(|id| self.faults.record_hit(id, request.pid()));
         self.volume.read(ino, offset, length as usize)
     }
 
     pub fn write(&mut self, request: &Request, ino: Ino, offset: u64, data: &[u8]) -> io::Result<u32> {
-        self.needs_power()?;
+        self.check_power()?;
         let end = offset.saturating_add(data.len() as u64);
         let operation =
             if end > self.volume.metadata(ino)?.len() { Operation::Grow } else { Operation::Write };
@@ -91,9 +92,9 @@ impl Disk {
         unsynced.resize(file, length)
     }
 
-    /// Begins to sync: what is written until now is meant. Fails, or says how long it takes.
+    /// Starts a sync of all earlier writes. Returns the sync and its injected delay in milliseconds.
     pub fn begin_sync(&mut self, request: &Request, ino: Ino) -> io::Result<(Sync, u64)> {
-        self.needs_power()?;
+        self.check_power()?;
         let failure = self.faults.failure(Operation::SyncFile, request.pid());
         let (_, unsynced) = self.volume.file(ino)?;
         if let Some(failure) = failure {
@@ -101,13 +102,14 @@ impl Disk {
             return Err(failure.errno().into());
         }
         let mark = Some(unsynced.mark());
-        Ok((Sync { ino, mark, losses: self.losses }, self.faults.slower_ms()))
+        Ok((Sync { ino, mark, losses: self.losses }, self.faults.sync_delay_ms()))
     }
 
-    /// Begins to sync the names that a directory has when the sync ends. Fails, or says how long it takes.
+    /// Starts a directory sync, which covers the entries present when it ends. Returns the sync and its injected delay in
+    /// milliseconds.
     pub fn begin_directory_sync(&mut self, request: &Request, ino: Ino) -> io::Result<(Sync, u64)> {
         self.refuse(Operation::SyncDirectory, request)?;
-        Ok((Sync { ino, mark: None, losses: self.losses }, self.faults.slower_ms()))
+        Ok((Sync { ino, mark: None, losses: self.losses }, self.faults.sync_delay_ms()))
     }
 
     pub fn end_sync(&mut self, sync: Sync) -> io::Result<()> {
@@ -147,13 +149,13 @@ impl Disk {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sync {
     ino: Ino,
-    /// What was written to the file before this is meant; `None` for a directory.
+    /// Position in the file's change log up to which the sync applies; `None` for a directory.
     mark: Option<u64>,
-    /// How many losses of power there had been: after another one it is void.
+    /// Number of power cuts so far. Another cut voids the sync.
     pub losses: u64,
 }
 
-#[allow(clippy::disallowed_methods, reason = "files are dated with the machine's clock")]
+#[allow(clippy::disallowed_methods, reason = "file timestamps come from the machine's clock")]
 fn time(wanted: TimeOrNow) -> SystemTime {
     match wanted {
         TimeOrNow::SpecificTime(time) => time,

@@ -1,4 +1,4 @@
-//! Which operations fail or are slow, how many were, and which processes met that.
+//! Decides which disk operations fail or are delayed, and records the affected operations and processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -13,7 +13,7 @@ use crate::faults::DiskFault;
 pub(super) enum Operation {
     Read,
     Write,
-    /// To write what makes a file longer, or a new name.
+    /// A write that extends a file, or the creation of a directory entry.
     Grow,
     SyncFile,
     SyncDirectory,
@@ -21,14 +21,14 @@ pub(super) enum Operation {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// This error, and nothing is done; what was to be synced never will be.
+    /// The operation fails without effect. After a failed sync, the dirty data never becomes durable.
     Error(Errno),
-    /// There is room for half of a write.
+    /// A short write: only half of the data fits.
     Half,
 }
 
 impl Failure {
-    /// What an operation fails with that cannot be done by half.
+    /// Returns the error for an operation that cannot be short.
     pub fn errno(self) -> Errno {
         match self {
             Failure::Error(errno) => errno,
@@ -40,22 +40,22 @@ impl Failure {
 #[derive(Debug)]
 pub(super) struct ActiveFaults {
     pub holding: BTreeMap<u64, DiskFault>,
-    /// Those that happen once and have, or do their first part once.
+    /// Faults that have fired at least once. One-shot faults do not fire again.
     spent: BTreeSet<u64>,
-    /// How many operations went otherwise, by fault.
+    /// Number of affected operations, by fault id.
     pub operations: BTreeMap<u64, u64>,
-    met: BTreeSet<DiskError>,
+    affected: BTreeSet<DiskError>,
     errors: File,
 }
 
 impl ActiveFaults {
-    /// None yet; who meets some is written to `errors`.
+    /// Creates an empty set. Affected processes are appended to `errors`.
     pub fn new(errors: File) -> ActiveFaults {
         ActiveFaults {
             holding: BTreeMap::new(),
             spent: BTreeSet::new(),
             operations: BTreeMap::new(),
-            met: BTreeSet::new(),
+            affected: BTreeSet::new(),
             errors,
         }
     }
@@ -69,8 +69,8 @@ impl ActiveFaults {
         self.holding.values().any(|fault| *fault == DiskFault::Full)
     }
 
-    /// By how much a sync is slower: by the longest of what is asked for.
-    pub fn slower_ms(&mut self) -> u64 {
+    /// Returns the delay of a sync: the maximum over the active faults.
+    pub fn sync_delay_ms(&mut self) -> u64 {
         let slow = |(id, fault): (&u64, &DiskFault)| match fault {
             DiskFault::SlowSyncMs(ms) => Some((*id, *ms)),
             _ => None,
@@ -80,33 +80,33 @@ impl ActiveFaults {
         slow.iter().map(|(_, ms)| *ms).max().unwrap_or(0)
     }
 
-    /// Whether the operation fails, and how; `thread` is who wants it.
+    /// Returns the injected failure of an operation by `thread`, if any.
     pub fn failure(&mut self, operation: Operation, thread: u32) -> Option<Failure> {
         let fails = |(id, fault): (&u64, &DiskFault)| {
             Some((*id, failure(*fault, operation, self.spent.contains(id))?))
         };
         let (id, failure) = self.holding.iter().find_map(fails)?;
         self.spent.insert(id);
-        self.met_by(id, thread);
+        self.record_hit(id, thread);
         Some(failure)
     }
 
-    pub fn met_by(&mut self, fault_id: u64, thread: u32) {
+    pub fn record_hit(&mut self, fault_id: u64, thread: u32) {
         self.count(fault_id);
-        self.note(fault_id, thread);
+        self.log_process(fault_id, thread);
     }
 
     fn count(&mut self, fault_id: u64) {
         *self.operations.entry(fault_id).or_default() += 1;
     }
 
-    /// Written before the process sees the error, and so before it can end of it.
-    fn note(&mut self, fault_id: u64, thread: u32) {
+    /// Logs the process before it sees the error, and thus before it can exit because of it.
+    fn log_process(&mut self, fault_id: u64, thread: u32) {
         let error = DiskError { pid: process_of(thread), fault_id };
-        if self.met.insert(error) {
+        if self.affected.insert(error) {
             let line = serde_json::to_string(&error).unwrap_or_default() + "\n";
             if let Err(error) = self.errors.write_all(line.as_bytes()) {
-                eprintln!("a process with a disk error could not be noted: {error}");
+                eprintln!("cannot record a process that got a disk error: {error}");
             }
         }
     }
@@ -125,7 +125,7 @@ fn failure(fault: DiskFault, operation: Operation, is_spent: bool) -> Option<Fai
     }
 }
 
-/// The process that a thread belongs to. It waits for our answer, so it is there.
+/// Returns the pid of a thread's process. The thread is blocked on this request, so it exists.
 fn process_of(thread: u32) -> i32 {
     let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
     let group = status.lines().find_map(|line| line.strip_prefix("Tgid:"));

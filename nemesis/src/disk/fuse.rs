@@ -1,4 +1,4 @@
-//! The file system in this process as a disk: mounted over a directory, and told what to do.
+//! The FUSE disk: mounts the file system and executes commands.
 
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
@@ -12,29 +12,29 @@ use fuser::{BackgroundSession, Config, INodeNo, MountOption, Session, SessionACL
 use labrys_seed::Seed;
 use nix::mount::{MntFlags, umount2};
 
-use super::command::{DiskAct, DiskAnswer, DiskCommand, DiskOutcome};
+use super::command::{DiskAction, DiskAnswer, DiskCommand, DiskOutcome};
 use super::corruption;
 use super::device::Disk;
 use super::faults::ActiveFaults;
 use super::mount::{Mounted, Shared, lock};
-use super::process::Medium;
+use super::process::Backend;
 use super::volume::Volume;
 
 pub(super) struct Fuse {
     disk: Arc<Shared>,
     session: BackgroundSession,
     directory: PathBuf,
-    /// Of the directory underneath; it must stay open.
+    /// Keeps the underlying directory accessible below the mount.
     _opened: File,
 }
 
 impl Fuse {
-    /// Mounts it, with a journal of names or without; processes with errors are listed in `errors`.
+    /// Mounts the disk over `directory`. Affected processes are appended to `errors`.
     pub fn mount(directory: &Path, is_journaled: bool, errors: File) -> io::Result<Fuse> {
         let mut options = OpenOptions::new();
         let flags = nix::fcntl::OFlag::O_PATH | nix::fcntl::OFlag::O_DIRECTORY;
         let opened = options.read(true).custom_flags(flags.bits()).open(directory)?;
-        // By this name it is found also below what is mounted over it; without the dot it would be a link.
+        // This path bypasses the mount. Without the trailing dot it would name the symbolic link.
         let underneath = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
         let mut volume = Volume::open(&underneath)?;
         volume.is_journaled = is_journaled;
@@ -56,7 +56,7 @@ impl Fuse {
     }
 }
 
-impl Medium for Fuse {
+impl Backend for Fuse {
     fn carry_out(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
         let mut changed = BTreeSet::new();
         {
@@ -74,9 +74,9 @@ impl Medium for Fuse {
             answer.syncs = disk.syncs;
         }
         self.disk.lost.notify_all();
-        // Not while the disk is locked: who reads a page that is to be forgotten waits for the disk.
+        // Outside the lock: a reader of a page that is being invalidated may be waiting for the disk.
         for ino in changed {
-            // The kernel may not know it at all.
+            // Fails if the kernel has not cached the inode.
             let _ = self.session.notifier().inval_inode(INodeNo(ino), 0, 0);
         }
     }
@@ -85,28 +85,28 @@ impl Medium for Fuse {
         self.session.guard.is_finished()
     }
 
-    /// Also under who has files open: they are let down, as by a disk that is pulled out.
+    /// Unmounts lazily. I/O on files that are still open fails, as if the disk had been unplugged.
     fn leave(&self) -> io::Result<()> {
         Ok(umount2(&self.directory, MntFlags::MNT_DETACH)?)
     }
 }
 
 impl Disk {
-    /// Does what an act says, for the first time; `changed`: the files of which the kernel must forget what it has read.
-    fn act(&mut self, fault_id: u64, act: &DiskAct, changed: &mut BTreeSet<u64>) -> DiskOutcome {
+    /// Starts an action, and adds the files whose kernel cache must be invalidated to `changed`.
+    fn act(&mut self, fault_id: u64, act: &DiskAction, changed: &mut BTreeSet<u64>) -> DiskOutcome {
         let done = match act {
-            DiskAct::PowerCut { loss, seed, .. } => {
+            DiskAction::PowerCut { loss, seed, .. } => {
                 changed.extend(self.volume.files().into_iter().map(|(ino, _)| ino));
                 self.without_power.insert(fault_id);
                 self.losses += 1;
                 self.volume.lose_power(*loss, &mut Seed(*seed).rng()).map(DiskOutcome::PowerLost)
             }
-            DiskAct::Fault { fault, seed } if fault.is_corruption() => {
+            DiskAction::Fault { fault, seed } if fault.is_corruption() => {
                 let corrupted: Vec<_> = self.corrupted.values().flatten().collect();
                 corruption::corrupt(&mut self.volume, *fault, &corrupted, &mut Seed(*seed).rng()).map(
                     |pieces| {
                         let Some(first) = pieces.first() else { return DiskOutcome::NothingToCorrupt };
-                        let bytes = pieces.iter().map(|piece| piece.was.len() as u64).sum();
+                        let bytes = pieces.iter().map(|piece| piece.original.len() as u64).sum();
                         let (file, offset) = (self.volume.name(first.ino), first.offset);
                         changed.extend(pieces.iter().map(|piece| piece.ino));
                         self.corrupted.insert(fault_id, pieces);
@@ -114,7 +114,7 @@ impl Disk {
                     },
                 )
             }
-            DiskAct::Fault { fault, .. } => {
+            DiskAction::Fault { fault, .. } => {
                 self.faults.holding.insert(fault_id, *fault);
                 Ok(DiskOutcome::Holds)
             }
@@ -128,7 +128,7 @@ impl Disk {
         let Some(pieces) = self.corrupted.remove(&fault_id) else { return };
         changed.extend(pieces.iter().map(|piece| piece.ino));
         if let Err(error) = corruption::restore(&mut self.volume, &pieces) {
-            eprintln!("what had gone wrong by fault {fault_id} could not be restored: {error}");
+            eprintln!("cannot revert the corruption of fault {fault_id}: {error}");
         }
     }
 }

@@ -1,15 +1,15 @@
-//! A disk that can lose power, fill up, fail and corrupt data: a file system in this process (FUSE) over a node's directory,
-//! which knows what of it would survive a loss of power and what would not; or a real one, which can only lose power (`ext4`).
+//! A fault-injecting disk that can lose power, fill up, fail and corrupt data. It is a FUSE file system over a node's directory
+//! that tracks which data is durable. Alternatively it is a real ext4, which supports only power cuts.
 //!
-//! The model is that of POSIX, as strict as it is (Pillai et al., *All File Systems Are Not Created Equal*, OSDI 2014): what was written
-//! to a file is durable when a sync of that file has returned, and a name that was made, moved or removed when a sync of its directory
-//! has; a sync of the one says nothing about the other. What programs *see* is in the directory underneath, as ever; in memory is
-//! only what it takes to go back: so a sync forgets a list, and writes nothing.
+//! The durability model is the weakest that POSIX allows (Pillai et al., *All File Systems Are Not Created Equal*, OSDI 2014).
+//! File data is durable once the file has been synced, and a created, renamed or removed name once its directory has been synced;
+//! neither implies the other. The visible state lives in the underlying directory, and memory holds only an undo log. A sync
+//! therefore discards log entries and performs no I/O.
 //!
-//! `volume` has the model over a directory, `mount` makes a file system of it, `process` takes commands, and `remote` gives them from afar.
+//! `volume` implements the model, `mount` exposes it through FUSE, `process` executes commands, and `remote` sends them.
 //!
-//! What is kept after the process has died: what programs saw, as if only they had died. What it cannot do: hard links, symbolic links
-//! and special files are refused, so that every file has one name; changes of modes and times are durable at once.
+//! If the disk process dies, the visible state remains, as after a process crash. Hard links, symbolic links and special files
+//! are rejected, so that every file has one name. Changes of mode and timestamps are durable immediately.
 
 mod command;
 mod corruption;
@@ -27,8 +27,8 @@ mod volume;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use command::{DiskAct, DiskAnswer, DiskOutcome};
+pub(crate) use command::{DiskAction, DiskAnswer, DiskOutcome};
 pub use command::{DiskError, DiskKind, Lost, errors_file};
 pub use process::run_disk;
-pub(crate) use remote::Remote;
+pub(crate) use remote::DiskClient;
 pub use remote::{start_disk, stop_disk};

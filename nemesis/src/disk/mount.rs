@@ -1,8 +1,7 @@
-//! The file system: what programs ask of the disk, and what they get.
+//! The FUSE request handlers.
 //!
-//! Nothing is remembered by the kernel: neither names and attributes nor what it has read (direct I/O), so that each operation of a program
-//! is one of ours, and a loss of power, and corruption, are seen at once. One thing is done at a time, but slow syncs wait
-//! elsewhere.
+//! Kernel caching of names, attributes and data is disabled, so that every operation reaches this process and faults are visible
+//! immediately. Requests are handled one at a time, except that delayed syncs wait on their own threads.
 
 use std::ffi::OsStr;
 use std::io;
@@ -19,13 +18,13 @@ use nix::errno::Errno;
 use super::device::{Disk, Sync};
 use super::faults::Operation;
 
-/// The kernel asks again each time.
-const NOT_REMEMBERED: Duration = Duration::ZERO;
+/// TTL of names and attributes in the kernel's cache.
+const NO_CACHE: Duration = Duration::ZERO;
 
 #[derive(Debug)]
 pub(super) struct Mounted(pub Arc<Shared>);
 
-/// A disk, and who waits for its power to be lost.
+/// The disk, and a condition variable that is notified after a power cut.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub disk: Mutex<Disk>,
@@ -36,7 +35,7 @@ pub(super) fn lock(shared: &Shared) -> MutexGuard<'_, Disk> {
     shared.disk.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Answers with what came of it.
+/// Replies with the result of an operation, or with its error.
 macro_rules! answer {
     ($reply:ident, $result:expr, $value:pat => $answer:expr) => {
         match $result {
@@ -47,18 +46,18 @@ macro_rules! answer {
 }
 
 impl Mounted {
-    /// Ends a sync after as many milliseconds as it takes, or when the power is lost.
-    fn answer_sync(&self, begun: io::Result<(Sync, u64)>, reply: ReplyEmpty) {
-        answer!(reply, begun, (sync, slower_ms) => {
-            if slower_ms == 0 {
+    /// Completes a sync after its delay, or at a power cut.
+    fn answer_sync(&self, started: io::Result<(Sync, u64)>, reply: ReplyEmpty) {
+        answer!(reply, started, (sync, sync_delay_ms) => {
+            if sync_delay_ms == 0 {
                 let ended = lock(&self.0).end_sync(sync);
                 return answer!(reply, ended, () => reply.ok());
             }
             let shared = Arc::clone(&self.0);
             std::thread::spawn(move || {
-                let slower = Duration::from_millis(slower_ms);
-                let goes_on = |disk: &mut Disk| disk.losses == sync.losses;
-                let waited = shared.lost.wait_timeout_while(lock(&shared), slower, goes_on);
+                let slower = Duration::from_millis(sync_delay_ms);
+                let has_power = |disk: &mut Disk| disk.losses == sync.losses;
+                let waited = shared.lost.wait_timeout_while(lock(&shared), slower, has_power);
                 let ended = waited.unwrap_or_else(PoisonError::into_inner).0.end_sync(sync);
                 answer!(reply, ended, () => reply.ok());
             });
@@ -68,7 +67,7 @@ impl Mounted {
 
 impl Filesystem for Mounted {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // Without it files cannot be mapped into memory to be shared, which few programs do; older kernels (before 6.6) do not have it.
+        // Enables shared mmap with direct I/O. Few programs need it, and kernels before 6.6 lack it.
         let _ = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
         Ok(())
     }
@@ -76,12 +75,12 @@ impl Filesystem for Mounted {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let disk = lock(&self.0);
         let found = disk.volume.lookup(parent.0, name).and_then(|ino| disk.attributes(ino));
-        answer!(reply, found, found => reply.entry(&NOT_REMEMBERED, &found, Generation(0)));
+        answer!(reply, found, found => reply.entry(&NO_CACHE, &found, Generation(0)));
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
         let found = lock(&self.0).attributes(ino.0);
-        answer!(reply, found, found => reply.attr(&NOT_REMEMBERED, &found));
+        answer!(reply, found, found => reply.attr(&NO_CACHE, &found));
     }
 
     fn setattr(
@@ -106,15 +105,15 @@ impl Filesystem for Mounted {
         let resized = size.map_or(Ok(()), |size| disk.resize(request, ino.0, size));
         let done = resized.and_then(|()| disk.set_attributes(ino.0, mode, (uid, gid), (atime, mtime)));
         let done = done.and_then(|()| disk.attributes(ino.0));
-        answer!(reply, done, found => reply.attr(&NOT_REMEMBERED, &found));
+        answer!(reply, done, found => reply.attr(&NO_CACHE, &found));
     }
 
     fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, _: u32, _: u32, reply: ReplyEntry) {
         let mut disk = lock(&self.0);
-        let made = disk.refuse(Operation::Grow, request);
-        let made = made.and_then(|()| disk.volume.make_directory(parent.0, name));
-        let made = made.and_then(|ino| disk.attributes(ino));
-        answer!(reply, made, made => reply.entry(&NOT_REMEMBERED, &made, Generation(0)));
+        let created = disk.refuse(Operation::Grow, request);
+        let created = created.and_then(|()| disk.volume.make_directory(parent.0, name));
+        let created = created.and_then(|ino| disk.attributes(ino));
+        answer!(reply, created, created => reply.entry(&NO_CACHE, &created, Generation(0)));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -170,11 +169,11 @@ impl Filesystem for Mounted {
         reply: ReplyCreate,
     ) {
         let mut disk = lock(&self.0);
-        let made = disk.refuse(Operation::Grow, request);
-        let made = made.and_then(|()| disk.volume.create(parent.0, name, mode & !umask & 0o7777));
-        let made = made.and_then(|ino| disk.volume.open_file(ino).and_then(|()| disk.attributes(ino)));
-        answer!(reply, made, made => {
-            reply.created(&NOT_REMEMBERED, &made, Generation(0), FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
+        let created = disk.refuse(Operation::Grow, request);
+        let created = created.and_then(|()| disk.volume.create(parent.0, name, mode & !umask & 0o7777));
+        let created = created.and_then(|ino| disk.volume.open_file(ino).and_then(|()| disk.attributes(ino)));
+        answer!(reply, created, created => {
+            reply.created(&NO_CACHE, &created, Generation(0), FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
         });
     }
 
@@ -228,21 +227,21 @@ impl Filesystem for Mounted {
     }
 
     fn fsync(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let begun = lock(&self.0).begin_sync(request, ino.0);
-        self.answer_sync(begun, reply);
+        let started = lock(&self.0).begin_sync(request, ino.0);
+        self.answer_sync(started, reply);
     }
 
     fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let begun = lock(&self.0).begin_directory_sync(request, ino.0);
-        self.answer_sync(begun, reply);
+        let started = lock(&self.0).begin_directory_sync(request, ino.0);
+        self.answer_sync(started, reply);
     }
 
     fn opendir(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         let mut disk = lock(&self.0);
         let listed = disk.volume.list(ino.0);
         answer!(reply, listed, entries => {
-            let above = disk.volume.parent(ino.0);
-            let mut listing = vec![(".".into(), ino.0, false), ("..".into(), above, false)];
+            let parent = disk.volume.parent(ino.0);
+            let mut listing = vec![(".".into(), ino.0, false), ("..".into(), parent, false)];
             listing.extend(entries);
             disk.next_listing += 1;
             let handle = disk.next_listing;

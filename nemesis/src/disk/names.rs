@@ -1,11 +1,11 @@
-//! The names in directories: those that programs see, and those that a loss of power would leave.
+//! The visible and the durable directory entries.
 //!
-//! A change is one or two entries of directories that change together (a rename is two), and is durable when one of its directories was
-//! synced after it, and with it all changes before it in the same directories, so that no rename survives without what it renamed. A
-//! loss of power leaves what is durable and, if it is torn or reordered, a prefix of the other changes, in their order: journals of file
-//! systems write these one after another.
+//! A change updates one or two entries atomically (two for a rename). It becomes durable when one of its directories is synced,
+//! together with all earlier changes in those directories, so that a rename never survives without its source. A power cut keeps
+//! the durable changes. A torn or reordered cut also keeps a prefix of the others, because file system journals are written
+//! sequentially.
 //!
-//! Pure: no file is touched here.
+//! This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -14,17 +14,17 @@ pub(super) type Ino = u64;
 
 pub(super) const ROOT: Ino = 1;
 
-/// In a directory a name is for this file from now on, or for none.
+/// A directory, a name, and the inode that the name now refers to; `None` removes the name.
 pub(super) type Entry = (Ino, OsString, Option<Ino>);
 
-/// Most changes that are not durable yet; with more, the oldest are written back, as a kernel does by itself every few seconds.
-const MOST_CHANGES: usize = 4096;
+/// Maximum number of unsynced changes. Beyond it the oldest become durable, as with the kernel's periodic write-back.
+const MAX_CHANGES: usize = 4096;
 
 type Directories = BTreeMap<Ino, BTreeMap<OsString, Ino>>;
 
 #[derive(Debug)]
 pub(super) struct Names {
-    seen: Directories,
+    visible: Directories,
     durable: Directories,
     changes: Vec<Vec<Entry>>,
 }
@@ -42,51 +42,51 @@ fn apply(directories: &mut Directories, change: &[Entry]) {
 impl Names {
     pub fn new() -> Names {
         let root = BTreeMap::from([(ROOT, BTreeMap::new())]);
-        Names { seen: root.clone(), durable: root, changes: Vec::new() }
+        Names { visible: root.clone(), durable: root, changes: Vec::new() }
     }
 
-    /// A directory is there, and empty; what its name is, a change says.
+    /// Adds an empty directory. A separate change gives it a name.
     pub fn add_directory(&mut self, ino: Ino) {
-        self.seen.insert(ino, BTreeMap::new());
+        self.visible.insert(ino, BTreeMap::new());
         self.durable.insert(ino, BTreeMap::new());
     }
 
     pub fn remove_directory(&mut self, ino: Ino) {
-        self.seen.remove(&ino);
+        self.visible.remove(&ino);
     }
 
-    /// What programs see.
+    /// Returns the visible entries of a directory.
     pub fn entries(&self, directory: Ino) -> Option<&BTreeMap<OsString, Ino>> {
-        self.seen.get(&directory)
+        self.visible.get(&directory)
     }
 
     pub fn get(&self, directory: Ino, name: &OsStr) -> Option<Ino> {
-        self.seen.get(&directory)?.get(name).copied()
+        self.visible.get(&directory)?.get(name).copied()
     }
 
-    /// The directories that are seen, with what is in them.
+    /// Returns all visible entries as `(directory, name, inode)`.
     pub fn all(&self) -> impl Iterator<Item = (Ino, &OsString, Ino)> {
-        self.seen
+        self.visible
             .iter()
             .flat_map(|(directory, entries)| entries.iter().map(move |(name, ino)| (*directory, name, *ino)))
     }
 
     pub fn change(&mut self, change: Vec<Entry>) {
-        apply(&mut self.seen, &change);
+        apply(&mut self.visible, &change);
         self.changes.push(change);
-        if self.changes.len() > MOST_CHANGES {
-            let oldest: Vec<_> = self.changes.drain(..MOST_CHANGES / 2).collect();
+        if self.changes.len() > MAX_CHANGES {
+            let oldest: Vec<_> = self.changes.drain(..MAX_CHANGES / 2).collect();
             oldest.iter().for_each(|change| apply(&mut self.durable, change));
         }
     }
 
-    /// Everything is durable: what is found on a disk that is taken over.
+    /// Makes all changes durable. Used for the initial content of a disk.
     pub fn settle(&mut self) {
         let changes = std::mem::take(&mut self.changes);
         changes.iter().for_each(|change| apply(&mut self.durable, change));
     }
 
-    /// A directory was synced. O(changes that are not durable).
+    /// Syncs a directory. O(unsynced changes).
     pub fn sync(&mut self, directory: Ino) {
         let mut synced = BTreeSet::from([directory]);
         let mut is_durable = vec![false; self.changes.len()];
@@ -107,36 +107,36 @@ impl Names {
         self.changes = rest;
     }
 
-    /// How many changes are not durable.
+    /// Returns the number of unsynced changes.
     pub fn unsynced(&self) -> usize {
         self.changes.len()
     }
 
-    /// The power is lost, and of the changes that were not durable the first `kept` survive. What is not below the root is gone.
+    /// Simulates a power cut that keeps the first `kept` unsynced changes. Drops directories that are unreachable from the root.
     pub fn lose_power(&mut self, kept: usize) {
         let changes = std::mem::take(&mut self.changes);
         changes.iter().take(kept).for_each(|change| apply(&mut self.durable, change));
         let mut reached = BTreeSet::from([ROOT]);
-        let mut ahead = vec![ROOT];
-        while let Some(directory) = ahead.pop() {
+        let mut pending = vec![ROOT];
+        while let Some(directory) = pending.pop() {
             for ino in self.durable.get(&directory).into_iter().flat_map(BTreeMap::values) {
                 if self.durable.contains_key(ino) && reached.insert(*ino) {
-                    ahead.push(*ino);
+                    pending.push(*ino);
                 }
             }
         }
         self.durable.retain(|directory, _| reached.contains(directory));
-        self.seen = self.durable.clone();
+        self.visible = self.durable.clone();
     }
 
-    /// The files that have a name, or may get one back.
+    /// Returns the inodes that have a name, or could regain one in a power cut.
     pub fn referenced(&self) -> BTreeSet<Ino> {
-        let named = self.seen.values().chain(self.durable.values()).flat_map(BTreeMap::values).copied();
+        let named = self.visible.values().chain(self.durable.values()).flat_map(BTreeMap::values).copied();
         let changed = self.changes.iter().flatten().filter_map(|(.., target)| *target);
         named.chain(changed).collect()
     }
 
-    /// Forgets directories that have no name and cannot get one back.
+    /// Drops directories that are not in `referenced`.
     pub fn drop_directories(&mut self, referenced: &BTreeSet<Ino>) {
         self.durable.retain(|directory, _| *directory == ROOT || referenced.contains(directory));
     }
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rename_between_directories_never_leaves_two_names_and_what_is_below_a_lost_directory_is_lost() {
+    fn renames_are_atomic_and_a_lost_directory_loses_its_entries() {
         let mut names = Names::new();
         names.add_directory(2);
         names.change(vec![set(ROOT, "d", Some(2))]);

@@ -1,22 +1,22 @@
-//! The process that is a disk, at arm's length: started and stopped on a host, and given commands, all by files and commands.
+//! The client of the disk process: starts, controls and stops it through files and commands on a [`Host`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::command::{DiskAct, DiskAnswer, DiskCommand, DiskError, DiskKind, errors_file, image_file};
-use crate::files::{answer_file, beside, read, read_json, remove, start_process};
+use super::command::{DiskAction, DiskAnswer, DiskCommand, DiskError, DiskKind, errors_file, image_file};
+use crate::files::{answer_file, read, read_json, remove, start_process, with_suffix};
 use crate::host::{Host, HostError, ProcessState};
 use crate::poll::Patience;
 
-/// Of a real file system: unmounts it, as it stands, or as it comes up if its power is off; puts what is in its image into the
-/// directory; and removes the image. Where there is no image, nothing.
-const TAKE_IMAGE_AWAY: &str = r#"
+/// Unmounts an ext4 disk, copies the image's content into the directory (after journal replay, if the power is off), and removes
+/// the image. Does nothing if there is no image.
+const UNPACK_IMAGE: &str = r#"
 set -e
 image=$2
 [ -e "$image" ] || exit 0
 mkdir -p -- "$image.aside"
-# As the list of what is mounted has them.
+# Canonical paths, as in mountinfo.
 directory=$(readlink -f -- "$1"); aside=$(readlink -f -- "$image.aside")
 cut -d' ' -f5 /proc/self/mountinfo | while read -r place; do
     place=$(printf '%b' "$place")
@@ -41,20 +41,21 @@ rmdir -- "$aside"
 rm -f -- "$image"
 "#;
 
-/// All that is in it may have to be copied.
-const IMAGE_TAKEN_WITHIN: Duration = Duration::from_secs(40);
+/// Timeout of that script, which may copy the whole image.
+const UNPACK_TIMEOUT: Duration = Duration::from_secs(40);
 
-pub(crate) struct Remote<'a> {
+pub(crate) struct DiskClient<'a> {
     pub host: &'a dyn Host,
     pub command_file: PathBuf,
 }
 
-/// Mounts a disk over `directory` of a host, which is made if it is not there, and waits until it is. It takes commands from
-/// `command_file` and lives as long as that. `program` is how its process is started; the file is added to it. A real file system
-/// has what is in the directory, but not what is written there later.
+/// Mounts a disk over `directory` on a host, creating the directory if necessary, and waits until it is ready.
+///
+/// `program` is the command line of the disk process; `command_file` is appended to it. The process runs until that file is
+/// removed. An ext4 disk starts with a copy of the directory's current content.
 ///
 /// # Errors
-/// It could not be mounted; the message has what its process said.
+/// The disk could not be mounted. The message includes the output of the disk process.
 pub fn start_disk(
     host: &dyn Host,
     program: &[String],
@@ -62,38 +63,38 @@ pub fn start_disk(
     (directory, kind): (&Path, DiskKind),
     patience: Patience,
 ) -> Result<(), HostError> {
-    let disk = Remote { host, command_file: command_file.to_owned() };
+    let disk = DiskClient { host, command_file: command_file.to_owned() };
     host.run("mkdir", &["-p", "--", &directory.to_string_lossy()])?;
     remove(host, &answer_file(command_file))?;
     disk.write(&DiskCommand { directory: directory.to_owned(), kind, serial: 1, acts: BTreeMap::new() })?;
     start_process(host, program, command_file)?;
     let patience = kind.patience(patience);
-    let begun = patience.wait_for(|| {
+    let started = patience.wait_for(|| {
         if disk.answer()?.is_some_and(|answer| answer.serial == 1) {
             return Ok::<_, HostError>(Some(Ok(())));
         }
-        let said = disk.said()?;
-        Ok((!said.is_empty()).then_some(Err(said)))
+        let error_output = disk.error_output()?;
+        Ok((!error_output.is_empty()).then_some(Err(error_output)))
     })?;
-    let why = match begun {
+    let why = match started {
         Some(Ok(())) => return Ok(()),
-        Some(Err(said)) => said,
-        None => format!("it has not begun within {} ms", patience.settle_ms),
+        Some(Err(error_output)) => error_output,
+        None => format!("the disk process did not start within {} ms", patience.settle_ms),
     };
     remove(host, command_file)?;
-    // What it may have mounted by now is not in use. Why it could not be is told already.
+    // Best-effort cleanup; the mount error is the one to report.
     let _ = disk.detach(directory);
-    Err(failed(host, "mount a disk that can fail", why))
+    Err(failed(host, "mount the fault-injecting disk", why))
 }
 
-/// Unmounts a disk, also one whose process has died. What programs saw on it is in the directory.
+/// Unmounts a disk, even if its process has died. The visible content remains in the directory.
 pub fn stop_disk(
     host: &dyn Host,
     command_file: &Path,
     directory: &Path,
     patience: Patience,
 ) -> Result<(), HostError> {
-    let disk = Remote { host, command_file: command_file.to_owned() };
+    let disk = DiskClient { host, command_file: command_file.to_owned() };
     let patience = disk.command()?.map_or(patience, |command| command.kind.patience(patience));
     let is_alive = disk.is_alive()?;
     remove(host, command_file)?;
@@ -108,13 +109,13 @@ fn failed(host: &dyn Host, command: &str, detail: String) -> HostError {
     HostError::Command { host: host.name().to_owned(), command: command.to_owned(), detail }
 }
 
-impl Remote<'_> {
-    /// What it is told; `None`: there is no such disk.
+impl DiskClient<'_> {
+    /// Reads the current command; `None` if there is no disk.
     pub fn command(&self) -> Result<Option<DiskCommand>, HostError> {
         read_json(self.host, &self.command_file)
     }
 
-    /// The processes in which the fault has caused an error.
+    /// Returns the pids of the processes that the fault has hit.
     pub fn met(&self, fault_id: u64) -> Result<BTreeSet<i32>, HostError> {
         let content = read(self.host, &errors_file(&self.command_file))?.unwrap_or_default();
         let lines = content.split(|byte| *byte == b'\n');
@@ -126,12 +127,11 @@ impl Remote<'_> {
         read_json(self.host, &answer_file(&self.command_file))
     }
 
-    /// Changes its commands, and waits until they are carried out: what it answers. `None` if there is no such disk, or it has
-    /// died.
-    pub fn change_acts(
+    /// Updates the actions and waits for the response. Returns `None` if there is no disk or its process has died.
+    pub fn change_actions(
         &self,
         patience: Patience,
-        change: impl FnOnce(&mut BTreeMap<u64, DiskAct>),
+        change: impl FnOnce(&mut BTreeMap<u64, DiskAction>),
     ) -> Result<Option<DiskAnswer>, HostError> {
         let Some(mut command) = self.command()? else { return Ok(None) };
         change(&mut command.acts);
@@ -145,8 +145,8 @@ impl Remote<'_> {
             Ok::<_, HostError>((!self.is_alive()?).then_some(None))
         })?;
         answer.ok_or_else(|| {
-            let why = format!("it has not run its commands within {} ms", patience.settle_ms);
-            failed(self.host, "send commands to its disk", why)
+            let why = format!("no response within {} ms", patience.settle_ms);
+            failed(self.host, "send a command to the disk", why)
         })
     }
 
@@ -155,18 +155,17 @@ impl Remote<'_> {
         Ok(self.host.process_state(process)? != ProcessState::Gone)
     }
 
-    /// Takes away what is mounted over a directory, whatever has become of the process behind it; what programs saw on it is in
-    /// the directory then. Can be done again where it was interrupted.
+    /// Unmounts the disk regardless of the state of its process, leaving the visible content in the directory. Idempotent.
     pub fn detach(&self, directory: &Path) -> Result<(), HostError> {
         let (mount_point, image) = (directory.to_string_lossy(), image_file(&self.command_file));
-        let (image, script) = (image.to_string_lossy(), TAKE_IMAGE_AWAY);
-        let taken =
-            self.host.run_within(IMAGE_TAKEN_WITHIN, "sh", &["-c", script, "sh", &mount_point, &image]);
-        taken.map_err(|error| match error {
-            // Without the whole script.
+        let (image, script) = (image.to_string_lossy(), UNPACK_IMAGE);
+        let unpacked =
+            self.host.run_within(UNPACK_TIMEOUT, "sh", &["-c", script, "sh", &mount_point, &image]);
+        unpacked.map_err(|error| match error {
+            // Omit the script from the message.
             HostError::Command { detail, .. } => {
-                let detail = format!("{detail}; the data of its node is in {image}");
-                failed(self.host, "take an ext4 away", detail)
+                let detail = format!("{detail}; the node's data is in {image}");
+                failed(self.host, "unmount ext4", detail)
             }
             error => error,
         })?;
@@ -175,14 +174,14 @@ impl Remote<'_> {
         Ok(())
     }
 
-    fn said(&self) -> Result<String, HostError> {
-        let said = read(self.host, &beside(&self.command_file, ".log"))?.unwrap_or_default();
-        Ok(String::from_utf8_lossy(&said).trim().to_owned())
+    fn error_output(&self) -> Result<String, HostError> {
+        let error_output = read(self.host, &with_suffix(&self.command_file, ".log"))?.unwrap_or_default();
+        Ok(String::from_utf8_lossy(&error_output).trim().to_owned())
     }
 
     fn write(&self, command: &DiskCommand) -> Result<(), HostError> {
         let text = serde_json::to_vec(command)
-            .map_err(|error| failed(self.host, "send commands to its disk", error.to_string()))?;
+            .map_err(|error| failed(self.host, "send a command to the disk", error.to_string()))?;
         self.host.write_file(&self.command_file, &text)
     }
 }

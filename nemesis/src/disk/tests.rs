@@ -1,4 +1,4 @@
-//! The durability of the volume against an oracle that keeps everything that was ever done, and does again what was synced.
+//! Property tests of the volume's durability, against an oracle that logs every operation and replays the synced ones.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -11,32 +11,32 @@ use super::names::{Ino, ROOT};
 use super::volume::Volume;
 use crate::faults::PowerLoss;
 
-/// A file by its directory (0: the top, 1: the other one) and its name.
-type Place = (usize, u8);
+/// A file's directory (0: the root, 1: a subdirectory) and name.
+type FilePath = (usize, u8);
 
 #[derive(Clone, Debug)]
 enum Step {
-    Create(Place),
-    Write(Place, u16, u16),
-    Resize(Place, u16),
-    Sync(Place),
-    FailSync(Place),
-    Rename(Place, Place),
-    Remove(Place),
+    Create(FilePath),
+    Write(FilePath, u16, u16),
+    Resize(FilePath, u16),
+    Sync(FilePath),
+    FailSync(FilePath),
+    Rename(FilePath, FilePath),
+    Remove(FilePath),
     SyncDirectory(usize),
 }
 
 #[derive(Clone, Debug)]
-enum Done {
+enum FileOp {
     Write(u64, Vec<u8>),
     Resize(u64),
 }
 
-/// What is done to a file and whether it is synced; `None`: it never will be.
-type Writes = Vec<(Done, Option<bool>)>;
-type Tree = BTreeMap<Place, usize>;
-/// What it is that a name is for from now on.
-type Change = Vec<(Place, Option<usize>)>;
+/// The operations on a file, and whether each is synced; `None` after a failed sync.
+type Writes = Vec<(FileOp, Option<bool>)>;
+type Tree = BTreeMap<FilePath, usize>;
+/// Updates of directory entries; `None` removes the name.
+type Change = Vec<(FilePath, Option<usize>)>;
 
 #[derive(Default)]
 struct Oracle {
@@ -44,12 +44,12 @@ struct Oracle {
     changes: Vec<(Change, bool)>,
 }
 
-fn content(writes: &Writes, is_done: impl Fn(Option<bool>) -> bool) -> Vec<u8> {
+fn content(writes: &Writes, is_included: impl Fn(Option<bool>) -> bool) -> Vec<u8> {
     let mut content = Vec::new();
-    for (done, _) in writes.iter().filter(|(_, synced)| is_done(*synced)) {
-        match done {
-            Done::Resize(length) => content.resize(*length as usize, 0),
-            Done::Write(offset, data) => {
+    for (op, _) in writes.iter().filter(|(_, synced)| is_included(*synced)) {
+        match op {
+            FileOp::Resize(length) => content.resize(*length as usize, 0),
+            FileOp::Write(offset, data) => {
                 let (from, to) = (*offset as usize, *offset as usize + data.len());
                 content.resize(content.len().max(to), 0);
                 content[from..to].copy_from_slice(data);
@@ -75,7 +75,7 @@ impl Oracle {
         tree(self.changes.iter().map(|(change, _)| change))
     }
 
-    /// The names if, of what is not durable, the first `kept` changes survive.
+    /// Returns the tree after a power cut that keeps the first `kept` unsynced changes.
     fn left(&self, kept: usize) -> Tree {
         let mut unsynced = 0;
         let survives = |(_, durable): &&(Change, bool)| {
@@ -109,7 +109,7 @@ impl Oracle {
     }
 }
 
-struct Pair {
+struct Fixture {
     directory: tempfile::TempDir,
     volume: Volume,
     directories: [Ino; 2],
@@ -117,20 +117,20 @@ struct Pair {
     written: u8,
 }
 
-fn name(place: Place) -> String {
+fn name(place: FilePath) -> String {
     format!("file-{}", place.1)
 }
 
-impl Pair {
-    fn new() -> Pair {
+impl Fixture {
+    fn new() -> Fixture {
         let directory = tempfile::tempdir().unwrap();
         std::fs::create_dir(directory.path().join("deeper")).unwrap();
         let volume = Volume::open(directory.path()).unwrap();
         let deeper = volume.lookup(ROOT, OsStr::new("deeper")).unwrap();
-        Pair { directory, volume, directories: [ROOT, deeper], oracle: Oracle::default(), written: 0 }
+        Fixture { directory, volume, directories: [ROOT, deeper], oracle: Oracle::default(), written: 0 }
     }
 
-    fn find(&self, place: Place) -> Option<(Ino, usize)> {
+    fn find(&self, place: FilePath) -> Option<(Ino, usize)> {
         let ino = self.volume.lookup(self.directories[place.0], OsStr::new(&name(place))).ok();
         let file = self.oracle.seen().get(&place).copied();
         assert_eq!(ino.is_some(), file.is_some(), "{place:?}");
@@ -153,13 +153,13 @@ impl Pair {
                 let data = vec![self.written; usize::from(*length)];
                 let (handle, unsynced) = self.volume.file(ino).unwrap();
                 unsynced.write(handle, u64::from(*offset), &data).unwrap();
-                self.oracle.files[file].push((Done::Write(u64::from(*offset), data), Some(false)));
+                self.oracle.files[file].push((FileOp::Write(u64::from(*offset), data), Some(false)));
             }
             Step::Resize(place, length) => {
                 let Some((ino, file)) = self.find(*place) else { return };
                 let (handle, unsynced) = self.volume.file(ino).unwrap();
                 unsynced.resize(handle, u64::from(*length)).unwrap();
-                self.oracle.files[file].push((Done::Resize(u64::from(*length)), Some(false)));
+                self.oracle.files[file].push((FileOp::Resize(u64::from(*length)), Some(false)));
             }
             Step::Sync(place) => {
                 let Some((ino, file)) = self.find(*place) else { return };
@@ -193,7 +193,7 @@ impl Pair {
         }
     }
 
-    fn found(&self) -> BTreeMap<Place, Vec<u8>> {
+    fn found(&self) -> BTreeMap<FilePath, Vec<u8>> {
         let mut found = BTreeMap::new();
         for (directory, path) in
             [self.directory.path().to_owned(), self.directory.path().join("deeper")].iter().enumerate()
@@ -209,9 +209,9 @@ impl Pair {
     fn expected(
         &self,
         tree: &Tree,
-        is_done: impl Fn(Option<bool>) -> bool + Copy,
-    ) -> BTreeMap<Place, Vec<u8>> {
-        tree.iter().map(|(place, file)| (*place, content(&self.oracle.files[*file], is_done))).collect()
+        is_included: impl Fn(Option<bool>) -> bool + Copy,
+    ) -> BTreeMap<FilePath, Vec<u8>> {
+        tree.iter().map(|(place, file)| (*place, content(&self.oracle.files[*file], is_included))).collect()
     }
 }
 
@@ -221,7 +221,7 @@ fn files_in(path: &Path) -> Vec<String> {
     names.filter(|name| name != "deeper").collect()
 }
 
-fn any_place() -> impl Strategy<Value = Place> {
+fn any_place() -> impl Strategy<Value = FilePath> {
     (0..2_usize, 0..3_u8)
 }
 
@@ -238,9 +238,9 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// More of them with `LABRYS_DISK_CASES`.
+/// Set `LABRYS_DISK_CASES` to run more cases.
 fn cases() -> ProptestConfig {
-    #[allow(clippy::disallowed_methods, reason = "how long a test takes is no configuration of the nemesis")]
+    #[allow(clippy::disallowed_methods, reason = "configures only the test")]
     let asked = std::env::var("LABRYS_DISK_CASES").ok().and_then(|cases| cases.parse().ok());
     ProptestConfig::with_cases(asked.unwrap_or(200))
 }
@@ -250,43 +250,43 @@ proptest! {
 
     #[test]
     fn a_power_cut_leaves_only_what_was_synced(steps in prop::collection::vec(any_step(), 0..40)) {
-        let mut pair = Pair::new();
+        let mut fixture = Fixture::new();
         for step in &steps {
-            pair.take(step);
+            fixture.take(step);
         }
-        prop_assert_eq!(pair.found(), pair.expected(&pair.oracle.seen(), |_| true));
-        pair.volume.lose_power(PowerLoss::Everything, &mut Seed(1).rng()).unwrap();
-        let left = pair.oracle.left(0);
-        prop_assert_eq!(pair.found(), pair.expected(&left, |synced| synced == Some(true)));
-        // And that is durable now.
-        pair.volume.lose_power(PowerLoss::Everything, &mut Seed(1).rng()).unwrap();
-        prop_assert_eq!(pair.found(), pair.expected(&left, |synced| synced == Some(true)));
+        prop_assert_eq!(fixture.found(), fixture.expected(&fixture.oracle.seen(), |_| true));
+        fixture.volume.lose_power(PowerLoss::Everything, &mut Seed(1).rng()).unwrap();
+        let left = fixture.oracle.left(0);
+        prop_assert_eq!(fixture.found(), fixture.expected(&left, |synced| synced == Some(true)));
+        // The surviving state is durable.
+        fixture.volume.lose_power(PowerLoss::Everything, &mut Seed(1).rng()).unwrap();
+        prop_assert_eq!(fixture.found(), fixture.expected(&left, |synced| synced == Some(true)));
     }
 
     #[test]
     fn a_torn_or_reordered_power_cut_keeps_synced_data_and_invents_none(
         steps in prop::collection::vec(any_step(), 0..40), seed in any::<u64>(), torn in any::<bool>()
     ) {
-        let mut pair = Pair::new();
+        let mut fixture = Fixture::new();
         for step in &steps {
-            pair.take(step);
+            fixture.take(step);
         }
         let loss = if torn { PowerLoss::Torn } else { PowerLoss::Reordered };
-        let unsynced = pair.oracle.changes.iter().filter(|(_, durable)| !durable).count();
-        let lost = pair.volume.lose_power(loss, &mut Seed(seed).rng()).unwrap();
+        let unsynced = fixture.oracle.changes.iter().filter(|(_, durable)| !durable).count();
+        let lost = fixture.volume.lose_power(loss, &mut Seed(seed).rng()).unwrap();
         prop_assert_eq!(lost.names + lost.kept_names, unsynced as u64);
-        let left = pair.oracle.left(usize::try_from(lost.kept_names).unwrap());
-        let found = pair.found();
+        let left = fixture.oracle.left(usize::try_from(lost.kept_names).unwrap());
+        let found = fixture.found();
         prop_assert_eq!(found.keys().collect::<Vec<_>>(), left.keys().collect::<Vec<_>>());
         for (place, bytes) in found {
-            let writes = &pair.oracle.files[left[&place]];
+            let writes = &fixture.oracle.files[left[&place]];
             if writes.iter().all(|(_, synced)| *synced == Some(true)) {
                 prop_assert_eq!(&bytes, &content(writes, |_| true));
             }
             for (at, byte) in bytes.iter().enumerate() {
-                let wrote = |done: &Done| matches!(done, Done::Write(offset, data)
+                let wrote = |op: &FileOp| matches!(op, FileOp::Write(offset, data)
                     if (*offset as usize..*offset as usize + data.len()).contains(&at) && data[0] == *byte);
-                let is_known = *byte == 0 || writes.iter().any(|(done, synced)| synced.is_some() && wrote(done));
+                let is_known = *byte == 0 || writes.iter().any(|(op, synced)| synced.is_some() && wrote(op));
                 prop_assert!(is_known, "{place:?} has {byte} at {at}");
             }
         }
@@ -296,12 +296,12 @@ proptest! {
 #[test]
 fn a_torn_write_ends_at_a_sector_and_a_reordered_one_has_holes() {
     let left = |loss, seed| {
-        let mut pair = Pair::new();
-        pair.take(&Step::Create((0, 0)));
-        pair.take(&Step::SyncDirectory(0));
-        pair.take(&Step::Write((0, 0), 0, 8192));
-        pair.volume.lose_power(loss, &mut Seed(seed).rng()).unwrap();
-        pair.found().remove(&(0, 0)).unwrap()
+        let mut fixture = Fixture::new();
+        fixture.take(&Step::Create((0, 0)));
+        fixture.take(&Step::SyncDirectory(0));
+        fixture.take(&Step::Write((0, 0), 0, 8192));
+        fixture.volume.lose_power(loss, &mut Seed(seed).rng()).unwrap();
+        fixture.found().remove(&(0, 0)).unwrap()
     };
     let torn: Vec<usize> = (0..40).map(|seed| left(PowerLoss::Torn, seed).len()).collect();
     assert!(torn.iter().all(|length| length % 512 == 0), "{torn:?}");

@@ -1,16 +1,16 @@
-//! What was written to a file since it was last synced, and what a loss of power leaves of it.
+//! The undo log of a file's unsynced changes, and the effect of a power cut on them.
 //!
-//! The file itself has everything; here is, in order, how to take it back: for each change what it replaced. A sync forgets the list, in
-//! O(1) per change; a loss of power takes all of it back, and then does again what has survived.
+//! The underlying file has the visible content; the log has the data that each change replaced. A sync discards entries, in O(1)
+//! each. A power cut rolls all entries back and then redoes those that survive.
 //!
-//! A sync that *fails* leaves its changes readable, and no later sync writes them (Rebello et al., *Can Applications Recover from fsync
-//! Failures?*, ATC 2020): they stay in the list as lost, and what is synced after them stays behind them as kept.
+//! After a *failed* sync, the changes remain readable but no later sync writes them (Rebello et al., *Can Applications Recover
+//! from fsync Failures?*, ATC 2020). They stay in the log as `Lost`, and later synced changes stay behind them as `Kept`.
 //!
-//! Invariant: taking back all changes of the list, last first, gives what is durable but for the kept ones in the list.
+//! Invariant: rolling back the whole log, newest first, and redoing the `Kept` entries yields the durable content.
 //!
-//! Besides it is known up to where a file is *settled*: what is before was durable before its last sync began, so that a program that finds
-//! damage there can tell that no crash did it. What a sync made durable stays unsettled until a later one has made more so; and of a file
-//! that was made shorter everything is, since what is last now may be what was synced last.
+//! A prefix of the file is *settled* if it was durable before the last sync began, so that damage in it cannot be mistaken for a
+//! torn write. Data that a sync made durable stays unsettled until a later sync has made more data durable. Truncation unsettles
+//! the whole file, because any record may now be the last one.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -22,23 +22,22 @@ use rand::Rng as _;
 
 use crate::faults::PowerLoss;
 
-/// The unit in which un-synced bytes are kept or lost.
+/// The unit in which unsynced bytes survive or are lost.
 pub(super) const SECTOR_BYTES: u64 = 512;
 
-/// With more than this in its list, the oldest changes of a file are written back, as a kernel does with what has been dirty for long.
-const MOST_BYTES: usize = 64 * 1024 * 1024;
+/// Maximum size of a file's log. Beyond it the oldest changes become durable, as with the kernel's write-back.
+const MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// How much of what synced changes replaced is remembered, to put stale chunks in their place.
-const MOST_PAST_BYTES: usize = 256 * 1024;
+/// Maximum amount of overwritten data that is kept for stale-chunk corruption.
+const MAX_PAST_BYTES: usize = 256 * 1024;
 
-/// What became of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// No sync has come yet.
+    /// Not synced yet.
     Pending,
-    /// The sync that was to write it failed.
+    /// Its sync failed.
     Lost,
-    /// It was synced, behind one that was lost.
+    /// Synced, but still in the log because a lost change precedes it.
     Kept,
 }
 
@@ -55,31 +54,31 @@ struct Entry {
     change: Change,
 }
 
-/// A synced change, and what was there before it; less than `length`: the file was that much shorter.
+/// A synced write and the data that it replaced. `old` is shorter than `length` if the write extended the file.
 #[derive(Clone, Debug)]
-pub(super) struct Past {
+pub(super) struct SyncedWrite {
     pub offset: u64,
     pub length: u64,
     pub old: Vec<u8>,
 }
 
-/// Changes that were written back unasked: where the first of them begins, and the number of the last.
+/// Changes that were written back without a sync: their lowest offset and highest sequence number.
 #[derive(Clone, Copy, Debug)]
 struct WrittenBack {
     from: u64,
     last: u64,
 }
 
-/// What of a file is not durable.
+/// The undo log of one file.
 #[derive(Debug, Default)]
 pub(super) struct Unsynced {
     entries: VecDeque<Entry>,
     next_number: u64,
     bytes: usize,
-    past: VecDeque<Past>,
+    past: VecDeque<SyncedWrite>,
     past_bytes: usize,
     written_back: Option<WrittenBack>,
-    /// Where what the last sync made durable begins; `None`: no sync has yet.
+    /// Lowest offset that the last sync made durable; `None` before the first sync.
     last_sync_from: Option<u64>,
 }
 
@@ -91,24 +90,24 @@ impl Change {
         }
     }
 
-    /// From here on what is in the file may be what this change left at its end.
+    /// Returns the lowest offset that this change unsettles.
     fn unsettles_from(&self) -> u64 {
         match self {
-            // What is between the old end and the beginning is new, too.
+            // A hole between the old end and the write is new too.
             Change::Write { offset, length_before, .. } => *offset.min(length_before),
             Change::Resize { from, to, .. } if to > from => *from,
             Change::Resize { .. } => 0,
         }
     }
 
-    fn weight(&self) -> u64 {
+    fn affected_bytes(&self) -> u64 {
         match self {
             Change::Write { new, .. } => new.len() as u64,
             Change::Resize { from, to, .. } => from.abs_diff(*to),
         }
     }
 
-    fn take_back(&self, file: &File) -> io::Result<()> {
+    fn roll_back(&self, file: &File) -> io::Result<()> {
         match self {
             Change::Write { offset, new, old, length_before } => {
                 if offset + new.len() as u64 > *length_before {
@@ -132,27 +131,27 @@ impl Change {
 }
 
 impl Unsynced {
-    /// Of a file that was there when the disk was mounted: all of it is durable, and it may all have been synced last.
+    /// Returns the log of a file that existed at mount time: it is durable, but none of it is settled.
     pub fn found() -> Unsynced {
         Unsynced { last_sync_from: Some(0), ..Unsynced::default() }
     }
 
-    /// Whether everything is durable.
+    /// Returns whether all changes are durable.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// What the file's next change will be called.
+    /// Returns the sequence number of the next change.
     pub fn mark(&self) -> u64 {
         self.next_number
     }
 
-    /// What was synced last, newest first.
-    pub fn past(&self) -> impl Iterator<Item = &Past> {
+    /// Returns the recently synced writes, newest first.
+    pub fn past(&self) -> impl Iterator<Item = &SyncedWrite> {
         self.past.iter().rev()
     }
 
-    /// Up to here the file, which is so long, is settled.
+    /// Returns the length of the settled prefix of a file of `length` bytes.
     pub fn settled(&self, length: u64) -> u64 {
         let written_back = self.written_back.map(|written_back| written_back.from);
         let unsettled = self.entries.iter().map(|entry| entry.change.unsettles_from());
@@ -185,7 +184,7 @@ impl Unsynced {
         self.bytes += change.bytes();
         self.entries.push_back(Entry { number: self.next_number, state: State::Pending, change });
         self.next_number += 1;
-        while self.bytes > MOST_BYTES
+        while self.bytes > MAX_BYTES
             && let Some(first) = self.entries.front()
         {
             let (from, last) = (first.change.unsettles_from(), first.number);
@@ -195,7 +194,7 @@ impl Unsynced {
         }
     }
 
-    /// Everything before `mark` is durable, but for what was lost.
+    /// Makes the changes before `mark` durable, except lost ones.
     pub fn sync(&mut self, mark: u64) {
         let mut from = self.written_back.take_if(|before| before.last < mark).map(|before| before.from);
         for entry in self.entries.iter_mut().take_while(|entry| entry.number < mark) {
@@ -205,14 +204,14 @@ impl Unsynced {
                 from = Some(from.map_or(begins, |from| from.min(begins)));
             }
         }
-        // One that found nothing to make durable changes nothing.
+        // A sync without pending changes does not move the boundary.
         self.last_sync_from = from.or(self.last_sync_from);
         while self.entries.front().is_some_and(|entry| entry.state == State::Kept) {
             self.drop_first();
         }
     }
 
-    /// A sync has failed: what it was to write will never be written.
+    /// Marks all pending changes as lost.
     pub fn fail_sync(&mut self) {
         for entry in self.entries.iter_mut().filter(|entry| entry.state == State::Pending) {
             entry.state = State::Lost;
@@ -223,28 +222,28 @@ impl Unsynced {
         let Some(entry) = self.entries.pop_front() else { return };
         self.bytes -= entry.change.bytes();
         if let Change::Write { offset, new, old, .. } = entry.change {
-            let past = Past { offset, length: new.len() as u64, old };
-            self.past_bytes += past.old.len() + size_of::<Past>();
+            let past = SyncedWrite { offset, length: new.len() as u64, old };
+            self.past_bytes += past.old.len() + size_of::<SyncedWrite>();
             self.past.push_back(past);
-            while self.past_bytes > MOST_PAST_BYTES {
+            while self.past_bytes > MAX_PAST_BYTES {
                 let Some(oldest) = self.past.pop_front() else { break };
-                self.past_bytes -= oldest.old.len() + size_of::<Past>();
+                self.past_bytes -= oldest.old.len() + size_of::<SyncedWrite>();
             }
         }
     }
 
-    /// The power is lost: the file has what is durable, and what of the rest survives. That is durable then, and no more settled than what
-    /// was synced last: a program that finds it may not sync it again. How many bytes of un-synced changes are gone.
+    /// Simulates a power cut, and returns the number of unsynced bytes lost. The surviving data is durable but not settled,
+    /// because the program may never sync it again.
     pub fn lose_power(&mut self, file: &File, loss: PowerLoss, rng: &mut Rng) -> io::Result<u64> {
         self.last_sync_from = Some(self.settled(u64::MAX)).filter(|from| *from < u64::MAX);
         self.written_back = None;
         let entries = std::mem::take(&mut self.entries);
         self.bytes = 0;
         for entry in entries.iter().rev() {
-            entry.change.take_back(file)?;
+            entry.change.roll_back(file)?;
         }
         let pending = entries.iter().filter(|entry| entry.state == State::Pending).count();
-        // Of so many the first ones survive, and one more in part.
+        // In a torn cut, this many changes survive whole, and the next one in part.
         let whole = match loss {
             PowerLoss::Everything | PowerLoss::Reordered => 0,
             PowerLoss::Torn => rng.random_range(0..=pending),
@@ -261,7 +260,7 @@ impl Unsynced {
             };
             let kept_bytes = survive(file, change, survival, rng)?;
             if *state != State::Kept {
-                lost_bytes += change.weight() - kept_bytes;
+                lost_bytes += change.affected_bytes() - kept_bytes;
             }
         }
         Ok(lost_bytes)
@@ -271,9 +270,9 @@ impl Unsynced {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Survival {
     Whole,
-    /// Sectors from its beginning.
+    /// A random number of leading sectors.
     Prefix,
-    /// Each sector by chance.
+    /// A random subset of the sectors.
     Subset,
     None,
 }
@@ -288,16 +287,16 @@ fn survival(loss: PowerLoss, position: usize, whole: usize) -> Survival {
     }
 }
 
-/// Does again what survives of a change; how many bytes of it that is.
+/// Redoes the surviving part of a change, and returns its size in bytes.
 fn survive(file: &File, change: &Change, survival: Survival, rng: &mut Rng) -> io::Result<u64> {
     let Change::Write { offset, new, .. } = change else {
-        // A length is written in one piece.
+        // A length update is atomic.
         let survives = match survival {
             Survival::Whole => true,
             Survival::None => false,
             Survival::Prefix | Survival::Subset => rng.random(),
         };
-        return if survives { change.redo(file).map(|()| change.weight()) } else { Ok(0) };
+        return if survives { change.redo(file).map(|()| change.affected_bytes()) } else { Ok(0) };
     };
     match survival {
         Survival::Whole => change.redo(file).map(|()| new.len() as u64),
@@ -312,7 +311,7 @@ fn survive(file: &File, change: &Change, survival: Survival, rng: &mut Rng) -> i
             let kept: Vec<bool> = pieces.iter().map(|_| rng.random()).collect();
             let kept = pieces.into_iter().zip(kept).filter_map(|(piece, is_kept)| is_kept.then_some(piece));
             let kept_bytes = write_pieces(file, kept)?;
-            // The length is none of the data, and may have reached the disk alone: zeros are what is read then.
+            // The new length may reach the disk without the data, which then reads as zeros.
             let end = offset + new.len() as u64;
             if rng.random() && file.metadata()?.len() < end {
                 file.set_len(end)?;
@@ -331,15 +330,15 @@ fn write_pieces<'a>(file: &File, pieces: impl Iterator<Item = (u64, &'a [u8])>) 
     Ok(bytes)
 }
 
-/// The parts of `data`, written at `offset`, that are in one sector each.
+/// Splits a write at sector boundaries.
 fn sectors(offset: u64, data: &[u8]) -> Vec<(u64, &[u8])> {
     let mut parts = Vec::new();
     let (mut at, mut rest) = (offset, data);
     while !rest.is_empty() {
         let room = usize::try_from(SECTOR_BYTES - at % SECTOR_BYTES).unwrap_or(usize::MAX).min(rest.len());
-        let (part, further) = rest.split_at(room);
+        let (part, tail) = rest.split_at(room);
         parts.push((at, part));
-        (at, rest) = (at + part.len() as u64, further);
+        (at, rest) = (at + part.len() as u64, tail);
     }
     parts
 }

@@ -1,7 +1,7 @@
-//! A directory as a disk: files and directories, what of them is durable, and what a loss of power makes of them.
+//! The durability model over a directory tree.
 //!
-//! The directory underneath has what programs see, under the same names. A file that has lost its name and may get it back is
-//! held open, and is copied if it does. Errors are those of the system, so that they can be handed on.
+//! The underlying directory has the visible state under the same names. An unlinked file that could reappear in a power cut is
+//! held open, and is copied back if it does. Errors carry errno values, so that FUSE can pass them on.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -19,32 +19,32 @@ use super::names::{Ino, Names, ROOT};
 use super::unsynced::Unsynced;
 use crate::faults::PowerLoss;
 
-/// What a loss of power took, and what survived though it had not been synced. A real file system does not tell the latter: 0 there.
+/// The result of a power cut. ext4 does not report surviving unsynced changes, so `kept_names` is 0 there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lost {
-    /// Of how many files something was lost.
+    /// Number of files that lost data.
     pub files: u64,
-    /// Un-synced bytes that are gone.
+    /// Unsynced bytes lost.
     pub bytes: u64,
-    /// Un-synced changes of directories that are gone.
+    /// Unsynced directory changes lost.
     pub names: u64,
-    /// Un-synced changes of directories that are there all the same.
+    /// Unsynced directory changes that survived.
     pub kept_names: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct FileState {
-    /// Open as long as somebody has it open, or it cannot be opened again by a name.
+    /// Open while a program has the file open, or while it has no name to reopen it by.
     handle: Option<File>,
     opens: u64,
     pub unsynced: Unsynced,
 }
 
-/// A file or a directory, and under which name programs see it.
+/// An inode and its visible name.
 #[derive(Debug)]
 struct Node {
     place: Option<(Ino, OsString)>,
-    /// `None`: a directory.
+    /// `None` for a directory.
     file: Option<FileState>,
 }
 
@@ -52,14 +52,14 @@ struct Node {
 pub(super) struct Volume {
     root: PathBuf,
     names: Names,
-    /// Whether the names are in a journal, which every sync writes.
+    /// Whether every sync makes all directory changes durable.
     pub is_journaled: bool,
     nodes: BTreeMap<Ino, Node>,
     next: Ino,
 }
 
 impl Volume {
-    /// Takes a directory over: all that is in it is durable.
+    /// Opens a directory as a volume. Its current content is durable.
     pub fn open(root: &Path) -> io::Result<Volume> {
         let top = Node { place: None, file: None };
         let mut volume = Volume {
@@ -103,7 +103,7 @@ impl Volume {
         self.next
     }
 
-    /// Where it is underneath; `None` if it has no name.
+    /// Returns the path in the underlying directory; `None` if the inode is unlinked.
     fn path(&self, ino: Ino) -> Option<PathBuf> {
         if ino == ROOT {
             return Some(self.root.clone());
@@ -125,7 +125,7 @@ impl Volume {
         Ok(self.underneath(directory)?.join(name))
     }
 
-    /// The files and directories in a directory, by name; `true`: a file.
+    /// Lists a directory in name order, as `(name, inode, is_file)`.
     pub fn list(&self, directory: Ino) -> io::Result<Vec<(OsString, Ino, bool)>> {
         let entries = self.names.entries(directory).ok_or(Errno::ENOTDIR)?;
         Ok(entries.iter().map(|(name, ino)| (name.clone(), *ino, self.is_file(*ino))).collect())
@@ -139,12 +139,12 @@ impl Volume {
         Ok(self.names.get(directory, name).ok_or(Errno::ENOENT)?)
     }
 
-    /// The directory above; the root is above itself.
+    /// Returns the parent directory. The root is its own parent.
     pub fn parent(&self, ino: Ino) -> Ino {
         self.nodes.get(&ino).and_then(|node| node.place.as_ref()).map_or(ROOT, |(directory, _)| *directory)
     }
 
-    /// Its name from the root on, for people.
+    /// Returns the path relative to the root, for display.
     pub fn name(&self, ino: Ino) -> String {
         let path = self.path(ino).unwrap_or_default();
         path.strip_prefix(&self.root).unwrap_or(&path).display().to_string()
@@ -159,7 +159,7 @@ impl Volume {
         }
     }
 
-    /// The files that have a name, each with its length, in order.
+    /// Returns the linked files and their lengths, in inode order.
     pub fn files(&self) -> Vec<(Ino, u64)> {
         let named = self.nodes.iter().filter(|(_, node)| node.file.is_some() && node.place.is_some());
         named.filter_map(|(ino, _)| Some((*ino, self.metadata(*ino).ok()?.len()))).collect()
@@ -188,24 +188,24 @@ impl Volume {
     pub fn remove_file(&mut self, directory: Ino, name: &OsStr) -> io::Result<()> {
         let ino = self.lookup(directory, name)?;
         let path = self.path_of(directory, name)?;
-        self.hold(ino)?;
+        self.ensure_open(ino)?;
         fs::remove_file(path)?;
-        self.unname(ino);
+        self.unlink(ino);
         self.names.change(vec![(directory, name.to_owned(), None)]);
-        self.drop_nameless();
+        self.drop_unlinked();
         Ok(())
     }
 
     pub fn remove_directory(&mut self, directory: Ino, name: &OsStr) -> io::Result<()> {
         let ino = self.lookup(directory, name)?;
         fs::remove_dir(self.path_of(directory, name)?)?;
-        self.unname(ino);
+        self.unlink(ino);
         self.names.remove_directory(ino);
         self.names.change(vec![(directory, name.to_owned(), None)]);
         Ok(())
     }
 
-    /// Renames, over another file or an empty directory if there is one.
+    /// Renames an entry, replacing a file or an empty directory at the destination.
     pub fn rename(&mut self, from: (Ino, &OsStr), to: (Ino, &OsStr)) -> io::Result<()> {
         let ino = self.lookup(from.0, from.1)?;
         let (old, new) = (self.path_of(from.0, from.1)?, self.path_of(to.0, to.1)?);
@@ -214,22 +214,22 @@ impl Volume {
             return Ok(());
         }
         if let Some(replaced) = replaced {
-            self.hold(replaced)?;
+            self.ensure_open(replaced)?;
         }
         fs::rename(old, new)?;
         if let Some(replaced) = replaced {
-            self.unname(replaced);
+            self.unlink(replaced);
             self.names.remove_directory(replaced);
         }
         if let Some(node) = self.nodes.get_mut(&ino) {
             node.place = Some((to.0, to.1.to_owned()));
         }
         self.names.change(vec![(from.0, from.1.to_owned(), None), (to.0, to.1.to_owned(), Some(ino))]);
-        self.drop_nameless();
+        self.drop_unlinked();
         Ok(())
     }
 
-    fn unname(&mut self, ino: Ino) {
+    fn unlink(&mut self, ino: Ino) {
         if let Some(node) = self.nodes.get_mut(&ino) {
             node.place = None;
         }
@@ -239,8 +239,8 @@ impl Volume {
         self.nodes.get_mut(&ino)?.file.as_mut()
     }
 
-    /// Opens a file, if it is one and is not open.
-    fn hold(&mut self, ino: Ino) -> io::Result<()> {
+    /// Ensures that a file has an open handle. Does nothing for a directory.
+    fn ensure_open(&mut self, ino: Ino) -> io::Result<()> {
         let path = self.path(ino);
         let Some(file) = self.file_state(ino) else { return Ok(()) };
         if file.handle.is_none() {
@@ -249,9 +249,9 @@ impl Volume {
         Ok(())
     }
 
-    /// The file, open, and what of it is not durable.
+    /// Returns the file's handle and undo log.
     pub fn file(&mut self, ino: Ino) -> io::Result<(&File, &mut Unsynced)> {
-        self.hold(ino)?;
+        self.ensure_open(ino)?;
         match self.file_state(ino) {
             Some(FileState { handle: Some(handle), unsynced, .. }) => Ok((handle, unsynced)),
             _ => Err(Errno::ENOENT.into()),
@@ -259,7 +259,7 @@ impl Volume {
     }
 
     pub fn open_file(&mut self, ino: Ino) -> io::Result<()> {
-        self.hold(ino)?;
+        self.ensure_open(ino)?;
         self.file_state(ino).ok_or(Errno::ENOENT)?.opens += 1;
         Ok(())
     }
@@ -273,11 +273,11 @@ impl Volume {
             }
         }
         if !has_name {
-            self.drop_nameless();
+            self.drop_unlinked();
         }
     }
 
-    /// What is in the file from `offset` on, at most so much.
+    /// Reads up to `length` bytes at `offset`.
     pub fn read(&mut self, ino: Ino, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let (file, _) = self.file(ino)?;
         let mut bytes = vec![0; length];
@@ -296,32 +296,32 @@ impl Volume {
         self.names.entries(directory).ok_or(Errno::ENOENT)?;
         self.names.sync(directory);
         self.write_journal();
-        self.drop_nameless();
+        self.drop_unlinked();
         Ok(())
     }
 
-    /// With a journal, all changes of names until now are durable.
+    /// On a journaled volume, makes all directory changes durable.
     pub fn write_journal(&mut self) {
         if self.is_journaled {
             self.names.settle();
         }
     }
 
-    /// Lets go of files that nobody has open, that have no name and cannot get one back.
-    fn drop_nameless(&mut self) {
-        let is_nameless = |ino: &Ino, node: &Node| *ino != ROOT && node.place.is_none();
-        if !self.nodes.iter().any(|(ino, node)| is_nameless(ino, node)) {
+    /// Releases files that are closed and unlinked, and cannot reappear.
+    fn drop_unlinked(&mut self) {
+        let is_unlinked = |ino: &Ino, node: &Node| *ino != ROOT && node.place.is_none();
+        if !self.nodes.iter().any(|(ino, node)| is_unlinked(ino, node)) {
             return;
         }
         let referenced = self.names.referenced();
         self.names.drop_directories(&referenced);
         self.nodes.retain(|ino, node| {
             let is_open = node.file.as_ref().is_some_and(|file| file.opens > 0);
-            !is_nameless(ino, node) || is_open || referenced.contains(ino)
+            !is_unlinked(ino, node) || is_open || referenced.contains(ino)
         });
     }
 
-    /// The power is lost: what was not synced is gone, but for what survives. All that is left is durable.
+    /// Simulates a power cut. Everything that survives is durable.
     pub fn lose_power(&mut self, loss: PowerLoss, rng: &mut Rng) -> io::Result<Lost> {
         let unsynced = self.names.unsynced();
         let kept = match loss {
@@ -337,8 +337,8 @@ impl Volume {
         for (ino, node) in &mut self.nodes {
             node.place = places.get(ino).cloned();
         }
-        // Names underneath first: a file must be held before its name goes.
-        self.move_to_places(&before)?;
+        // Restore the names first: a file must be opened before it is unlinked.
+        self.restore_paths(&before)?;
         let named: Vec<Ino> = self.nodes.keys().filter(|ino| places.contains_key(ino)).copied().collect();
         for ino in named {
             let dirty = self.unsynced(ino).is_some_and(|unsynced| !unsynced.is_empty());
@@ -358,8 +358,8 @@ impl Volume {
         Ok(lost)
     }
 
-    /// Moves what has another path than before, or none: in two phases, as names may have changed round and round.
-    fn move_to_places(&mut self, before: &BTreeMap<Ino, PathBuf>) -> io::Result<()> {
+    /// Moves or removes the entries whose path has changed. Two phases, because renames may form cycles.
+    fn restore_paths(&mut self, before: &BTreeMap<Ino, PathBuf>) -> io::Result<()> {
         let after: BTreeMap<Ino, PathBuf> =
             self.nodes.keys().filter_map(|ino| Some((*ino, self.path(*ino)?))).collect();
         let moved: Vec<Ino> =
@@ -375,12 +375,12 @@ impl Volume {
             }
             fs::remove_file(path)?;
         }
-        let mut gone: Vec<&PathBuf> = directories.iter().filter_map(|ino| before.get(ino)).collect();
-        gone.sort();
-        gone.iter().rev().try_for_each(fs::remove_dir)?;
-        let mut made: Vec<&PathBuf> = directories.iter().filter_map(|ino| after.get(ino)).collect();
-        made.sort();
-        made.iter().try_for_each(fs::create_dir)?;
+        let mut removed: Vec<&PathBuf> = directories.iter().filter_map(|ino| before.get(ino)).collect();
+        removed.sort();
+        removed.iter().rev().try_for_each(fs::remove_dir)?;
+        let mut created: Vec<&PathBuf> = directories.iter().filter_map(|ino| after.get(ino)).collect();
+        created.sort();
+        created.iter().try_for_each(fs::create_dir)?;
         for ino in &files {
             if let (Some(path), Some(file)) = (after.get(ino), self.file_state(*ino)) {
                 file.handle = Some(copy_to(file.handle.as_ref(), path)?);
@@ -390,19 +390,19 @@ impl Volume {
     }
 }
 
-/// A copy of a file that has no name, under one.
+/// Copies an unlinked file to `path`.
 fn copy_to(file: Option<&File>, path: &Path) -> io::Result<File> {
     let file = file.ok_or(Errno::ESTALE)?;
     let copy = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
     copy.set_permissions(file.metadata()?.permissions())?;
-    let mut piece = vec![0; 64 * 1024];
+    let mut buffer = vec![0; 64 * 1024];
     let mut offset = 0;
     loop {
-        let read = file.read_at(&mut piece, offset)?;
+        let read = file.read_at(&mut buffer, offset)?;
         if read == 0 {
             return Ok(copy);
         }
-        copy.write_all_at(&piece[..read], offset)?;
+        copy.write_all_at(&buffer[..read], offset)?;
         offset += read as u64;
     }
 }

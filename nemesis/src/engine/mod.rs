@@ -1,10 +1,10 @@
-//! The engine: the faults that are applied, and the journal, kept in step.
+//! The engine: applies and undoes faults, and keeps the journal consistent with them.
 //!
-//! For each fault: *intent* is journalled, what undoing it will need is looked up and journalled, it is applied, verified, *applied* is journalled; later it is undone, that is
-//! verified, and *undone* is journalled. Whatever fails in between, the fault stays on the list of active ones, and in the
-//! journal, until an undoing has been verified on every node.
+//! To apply a fault, it journals the *intent*, looks up and journals the state needed for undo, applies and verifies the fault,
+//! and journals *applied*. To undo it, it undoes and verifies, and journals *undone*. Whatever fails in between, the fault stays
+//! active, in memory and in the journal, until its undo has been verified on every node.
 //!
-//! One thing is done at a time; the nodes of a fault in parallel.
+//! Steps run one at a time. Within a step, nodes are handled in parallel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -20,45 +20,45 @@ use crate::journal::{Entry, Journal, JournalError, JournalState, RunTag};
 use crate::poll::{Patience, machine_us};
 use crate::protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};
 
-/// What owns the faults of a run: of all its nodes, or of the one that an agent is on.
+/// Owns the active faults of a run: on all nodes or, in an agent, on one.
 pub struct Engine {
     pub(crate) run_tag: RunTag,
     pub(crate) hosts: BTreeMap<String, Arc<dyn Host>>,
     pub(crate) daemons: BTreeMap<String, DaemonSpec>,
     pub(crate) patience: Patience,
     pub(crate) programs: Programs,
-    /// The one node that is acted upon, where others act upon the others: an agent's. `None`: all.
+    /// The only node to act on, in an agent. `None` for all nodes.
     pub(crate) only: Option<String>,
     pub(crate) journal: Mutex<Journal>,
     active: BTreeMap<u64, ActiveFault>,
     undone: BTreeSet<u64>,
-    /// Those that could not be undone when that was asked for first.
-    stubborn: BTreeSet<u64>,
-    /// The faults that another process has begun.
+    /// Faults whose first undo failed.
+    failed_undos: BTreeSet<u64>,
+    /// Faults that an earlier process applied.
     inherited: BTreeSet<u64>,
-    /// What is undone now is undone before its time.
-    cuts_short: bool,
-    /// The nodes have been ended for good: nothing is started any more.
-    pub(crate) nodes_are_over: bool,
-    /// On all nodes, in microseconds of CLOCK_MONOTONIC.
+    /// Whether the current undo is ahead of schedule.
+    is_early: bool,
+    /// Whether the nodes have been shut down for good. No daemon is started afterwards.
+    pub(crate) is_shut_down: bool,
+    /// Start of the current step on CLOCK_MONOTONIC, the same for all nodes.
     pub(crate) step_began_us: u64,
 }
 
-/// How processes are started that have a part in faults: each a program and its arguments, to which the file with its commands is added. Without one
-/// the faults are refused that need it; undoing needs none.
+/// Command lines of helper processes. The path of a command file is appended to each. A fault whose helper is missing is refused;
+/// undoing needs no helper.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Programs {
-    /// Holds packets back: [`hold_packets`](crate::hold_packets).
+    /// Delays packets: [`hold_packets`](crate::hold_packets).
     pub packets: Vec<String>,
-    /// Keeps a process from more of a processor than its share: [`limit_cpu`](crate::limit_cpu).
+    /// Throttles CPU time: [`limit_cpu`](crate::limit_cpu).
     pub cpu: Vec<String>,
-    /// Moves the clocks of the hosts' machines: [`carry_out`](crate::machine_clock::carry_out), whose words are added instead of a file. Without it
-    /// clock faults are about the clocks of daemons.
+    /// Changes the machine's clock: [`carry_out`](crate::machine_clock::carry_out). It takes arguments instead of a file. If
+    /// empty, clock faults affect only the daemons' clocks.
     pub clock: Vec<String>,
 }
 
 impl Engine {
-    /// An engine that owns whatever the journal has outstanding.
+    /// Creates an engine that takes over the journal's outstanding faults.
     pub fn new(
         run_tag: RunTag,
         hosts: Vec<Arc<dyn Host>>,
@@ -76,98 +76,99 @@ impl Engine {
             inherited: state.outstanding.keys().copied().collect(),
             active: state.outstanding,
             undone: state.undone.into_iter().collect(),
-            stubborn: BTreeSet::new(),
-            cuts_short: false,
-            nodes_are_over: false,
+            failed_undos: BTreeSet::new(),
+            is_early: false,
+            is_shut_down: false,
             step_began_us: 0,
         }
     }
 
-    /// The same with these programs.
+    /// Sets the helper programs.
     pub fn with_programs(self, programs: Programs) -> Engine {
         Engine { programs, ..self }
     }
 
-    /// The same, acting on this node alone, whatever nodes a fault names: engines on the others' machines act on them. Of the
-    /// other hosts only names and addresses are asked.
+    /// Restricts the engine to one node; the other nodes have their own engines. Only the names and addresses of their hosts are
+    /// used.
     pub fn acting_only_on(self, node: String) -> Engine {
         Engine { only: Some(node), ..self }
     }
 
-    /// What is applied, or may be after a failure.
+    /// Returns the active faults, including those that may be partly applied after a failure.
     pub fn active(&self) -> impl Iterator<Item = &ActiveFault> {
         self.active.values()
     }
 
-    /// What is applied besides a fault, or may be.
+    /// Returns the active faults other than `fault_id`.
     pub(crate) fn active_besides(&self, fault_id: u64) -> impl Iterator<Item = &ActiveFault> {
         self.active.iter().filter(move |(id, _)| **id != fault_id).map(|(_, fault)| fault)
     }
 
-    /// Carries out a request.
+    /// Handles a request.
     pub fn answer(&mut self, request: Request) -> Outcome {
         match request {
             Request::Apply { fault_id, resolved } => {
                 self.apply(fault_id, resolved).map(|report| vec![report])
             }
-            Request::Undo { fault_id } => self.undo_in_time(fault_id).map(|report| vec![report]),
+            Request::Undo { fault_id } => self.undo_scheduled(fault_id).map(|report| vec![report]),
             Request::UndoAll => self.undo_all(),
             Request::SetDaemons { daemons } => self.set_daemons(daemons).map(|()| Vec::new()),
         }
     }
 
-    /// Learns how daemons are started.
+    /// Sets and journals the daemon specifications.
     pub fn set_daemons(&mut self, daemons: BTreeMap<String, DaemonSpec>) -> Result<(), Failure> {
         if daemons.iter().any(|(node, specification)| self.daemons.get(node) != Some(specification)) {
-            self.journalled(&Entry::Daemons { daemons: daemons.clone() }).map_err(refusal)?;
+            self.append_to_journal(&Entry::Daemons { daemons: daemons.clone() }).map_err(refusal)?;
             self.daemons.extend(daemons);
         }
         Ok(())
     }
 
-    /// Applies a fault and verifies it; if that fails, undoes it again.
+    /// Applies and verifies a fault. Rolls it back on failure.
     ///
     /// # Errors
-    /// If it could not be applied; `left_behind` says whether it may be there nevertheless.
+    /// The fault could not be applied. [`Failure::left_behind`] says whether it may still be active.
     pub fn apply(&mut self, fault_id: u64, resolved: Fault<Nodes>) -> Result<FaultReport, Failure> {
         if self.active.contains_key(&fault_id) || self.undone.contains(&fault_id) {
-            return Err(plain_failure(format!("there was a fault {fault_id} already")));
+            return Err(plain_failure(format!("duplicate fault id {fault_id}")));
         }
         let mut fault = ActiveFault { resolved, report: FaultReport { fault_id, ..FaultReport::default() } };
-        let objections = self.objections(&fault);
-        if !objections.is_empty() {
-            fault.report.failures = objections;
+        let failures = self.check_preconditions(&fault);
+        if !failures.is_empty() {
+            fault.report.failures = failures;
             let message = format!("fault {fault_id} ({}) was not applied", fault.resolved);
             return Err(Failure { message, faults: vec![fault.report], left_behind: Vec::new() });
         }
-        self.journalled(&Entry::Intent { fault_id, resolved: fault.resolved.clone() }).map_err(refusal)?;
+        self.append_to_journal(&Entry::Intent { fault_id, resolved: fault.resolved.clone() })
+            .map_err(refusal)?;
         self.active.insert(fault_id, fault);
 
         self.prepare(fault_id)?;
         let mut is_applied = self.step(fault_id, Step::Apply) && self.step(fault_id, Step::Verify);
         let evidence = self.report(fault_id).evidence;
-        if let Err(error) = self.journalled(&Entry::Applied { fault_id, evidence }) {
-            self.note_failure(fault_id, &error);
+        if let Err(error) = self.append_to_journal(&Entry::Applied { fault_id, evidence }) {
+            self.record_journal_failure(fault_id, &error);
             is_applied = false;
         }
         if is_applied { Ok(self.report(fault_id)) } else { Err(self.roll_back(fault_id)) }
     }
 
-    /// As [`Engine::undo`], but what could not be undone before is not waited for as long: other faults have their times.
-    fn undo_in_time(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
+    /// Like [`Engine::undo`], but retries use a shorter timeout, so that they do not delay other faults.
+    fn undo_scheduled(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
         let patience = self.patience;
-        if self.stubborn.contains(&fault_id) {
+        if self.failed_undos.contains(&fault_id) {
             self.patience.settle_ms /= 4;
         }
         let undone = self.undo(fault_id);
         self.patience = patience;
         if undone.is_err() {
-            self.stubborn.insert(fault_id);
+            self.failed_undos.insert(fault_id);
         }
         undone
     }
 
-    /// Looks at what the fault will be done to. What must be known to undo it is journalled before anything is done.
+    /// Runs the prepare step, and journals the state needed for undo before anything is changed.
     fn prepare(&mut self, fault_id: u64) -> Result<(), Failure> {
         if !self.step(fault_id, Step::Prepare) {
             return Err(self.roll_back(fault_id));
@@ -176,16 +177,16 @@ impl Engine {
         if evidence.details.is_empty() {
             return Ok(());
         }
-        self.journalled(&Entry::Applied { fault_id, evidence }).map_err(|error| {
-            self.note_failure(fault_id, &error);
+        self.append_to_journal(&Entry::Applied { fault_id, evidence }).map_err(|error| {
+            self.record_journal_failure(fault_id, &error);
             self.roll_back(fault_id)
         })
     }
 
-    /// Undoes a fault, as its time is over, and verifies that it is gone.
+    /// Undoes a fault at its scheduled end, and verifies that it is gone.
     ///
     /// # Errors
-    /// If it may still be there, or never was.
+    /// The fault may still be active, or was never applied.
     pub fn undo(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
         if self.undone.contains(&fault_id) {
             return Ok(FaultReport { fault_id, ..FaultReport::default() });
@@ -194,9 +195,9 @@ impl Engine {
             return Err(plain_failure(format!("fault {fault_id} was never applied")));
         }
         if self.step(fault_id, Step::Undo) && self.step(fault_id, Step::VerifyUndone) {
-            // If the journal cannot be written, `heal` will find nothing to undo: no reason to call the fault active.
-            if let Err(error) = self.journalled(&Entry::Undone { fault_id }) {
-                self.note_failure(fault_id, &error);
+            // The fault is gone even if this cannot be journalled; `heal` would find nothing to undo.
+            if let Err(error) = self.append_to_journal(&Entry::Undone { fault_id }) {
+                self.record_journal_failure(fault_id, &error);
             }
             let report = self.report(fault_id);
             self.active.remove(&fault_id);
@@ -210,23 +211,23 @@ impl Engine {
         })
     }
 
-    /// Undoes everything, though its time is not over, trying again and again what fails, to the end of patience. What a fault would have
-    /// done at its end, if that is more than to take it away, is not done.
+    /// Undoes all faults ahead of schedule, with retries. Skips actions that a fault performs only at its scheduled end, such as
+    /// restoring old data.
     pub fn undo_all(&mut self) -> Result<Vec<FaultReport>, Failure> {
-        self.before_its_time(Engine::undo_all_with_patience)
+        self.ahead_of_schedule(Engine::undo_all_with_retries)
     }
 
-    fn before_its_time<T>(&mut self, undo: impl FnOnce(&mut Engine) -> T) -> T {
-        let before = std::mem::replace(&mut self.cuts_short, true);
+    fn ahead_of_schedule<T>(&mut self, undo: impl FnOnce(&mut Engine) -> T) -> T {
+        let before = std::mem::replace(&mut self.is_early, true);
         let undone = undo(self);
-        self.cuts_short = before;
+        self.is_early = before;
         undone
     }
 
-    fn undo_all_with_patience(&mut self) -> Result<Vec<FaultReport>, Failure> {
+    fn undo_all_with_retries(&mut self) -> Result<Vec<FaultReport>, Failure> {
         let mut reports = BTreeMap::new();
         let patience = self.patience;
-        let is_done = patience.keep_undoing(|| {
+        let is_done = patience.retry_undo(|| {
             let ids: Vec<u64> = self.active.keys().copied().collect();
             for fault_id in ids {
                 let report = self.undo(fault_id).unwrap_or_else(|_| self.report(fault_id));
@@ -238,26 +239,26 @@ impl Engine {
             return Ok(reports.into_values().collect());
         }
         Err(Failure {
-            message: "not everything could be undone".to_owned(),
+            message: "some faults could not be undone".to_owned(),
             faults: reports.into_values().collect(),
             left_behind: self.active.keys().copied().collect(),
         })
     }
 
-    /// From now on nothing is started: the nodes have been ended for good.
+    /// Marks the nodes as shut down for good. No daemon is started afterwards.
     pub fn end_nodes(&mut self) {
-        self.nodes_are_over = true;
+        self.is_shut_down = true;
     }
 
-    /// Counts the faults of these families as undone, without a touch: of processes that have been ended for good nothing is to be
-    /// restored.
+    /// Marks the faults of these families as undone without touching the hosts. For use after [`Engine::end_nodes`], when there
+    /// is nothing to restore.
     pub fn settle(&mut self, families: &[Family]) {
         let is_settled = |fault: &ActiveFault| families.contains(&fault.resolved.family());
         let ids: Vec<u64> =
             self.active.iter().filter(|(_, fault)| is_settled(fault)).map(|(id, _)| *id).collect();
         for fault_id in ids {
-            // As in `undo`: healing once more finds nothing.
-            if let Err(error) = self.journalled(&Entry::Undone { fault_id }) {
+            // As in `undo`, a journal failure is harmless here.
+            if let Err(error) = self.append_to_journal(&Entry::Undone { fault_id }) {
                 tracing::warn!(fault_id, %error, "the journal cannot be written");
             }
             self.active.remove(&fault_id);
@@ -267,31 +268,31 @@ impl Engine {
 
     fn roll_back(&mut self, fault_id: u64) -> Failure {
         let resolved = self.active.get(&fault_id).map(|fault| fault.resolved.to_string()).unwrap_or_default();
-        let (report, ending, left_behind) = match self.before_its_time(|engine| engine.undo(fault_id)) {
-            Ok(report) => (report, "what was done of it has been undone", Vec::new()),
-            Err(_) => (self.report(fault_id), "nor could it be undone", vec![fault_id]),
+        let (report, ending, left_behind) = match self.ahead_of_schedule(|engine| engine.undo(fault_id)) {
+            Ok(report) => (report, "it was rolled back", Vec::new()),
+            Err(_) => (self.report(fault_id), "the rollback failed too", vec![fault_id]),
         };
         let message = format!("fault {fault_id} ({resolved}) could not be applied; {ending}");
         Failure { message, faults: vec![report], left_behind }
     }
 
-    /// Takes a step of an active fault and keeps what it saw; whether it went well on all nodes.
+    /// Runs one step of an active fault and records its observations. Returns whether it succeeded on all nodes.
     fn step(&mut self, fault_id: u64, step: Step) -> bool {
         self.step_began_us = machine_us();
         let Some(fault) = self.active.get(&fault_id) else { return false };
         let StepReport { observations, failures, daemons } = self.take(fault, step);
-        let went_well = failures.is_empty();
+        let succeeded = failures.is_empty();
         self.daemons.extend(daemons);
         if let Some(fault) = self.active.get_mut(&fault_id) {
             fault.report.evidence.extend(observations);
             fault.report.failures.extend(failures);
         }
-        went_well
+        succeeded
     }
 
-    /// Whether a fault is undone before its time: it could not be applied, the run ends, or another process had begun it.
-    pub(crate) fn is_cut_short(&self, fault_id: u64) -> bool {
-        self.cuts_short || self.inherited.contains(&fault_id)
+    /// Returns whether a fault is being undone ahead of schedule: in a rollback, at the end of the run, or after a takeover.
+    pub(crate) fn is_undone_early(&self, fault_id: u64) -> bool {
+        self.is_early || self.inherited.contains(&fault_id)
     }
 
     fn report(&self, fault_id: u64) -> FaultReport {
@@ -299,12 +300,12 @@ impl Engine {
         self.active.get(&fault_id).map_or_else(unknown, |fault| fault.report.clone())
     }
 
-    fn journalled(&self, entry: &Entry) -> Result<(), JournalError> {
+    fn append_to_journal(&self, entry: &Entry) -> Result<(), JournalError> {
         self.journal.lock().unwrap_or_else(PoisonError::into_inner).append(entry)
     }
 
-    /// A failure of the journal, which is on no node.
-    fn note_failure(&mut self, fault_id: u64, error: &JournalError) {
+    /// Records a journal failure under the pseudo-node `journal`.
+    fn record_journal_failure(&mut self, fault_id: u64, error: &JournalError) {
         tracing::warn!(fault_id, %error, "the journal cannot be written");
         if let Some(fault) = self.active.get_mut(&fault_id) {
             let detail = error.to_string();
@@ -313,11 +314,11 @@ impl Engine {
     }
 }
 
-/// Undoes, with verification, everything that a journal has outstanding, and journals that: what is left to do when the nemesis of a run died
-/// before it could. Idempotent. The hosts are those of the run ([`crate::read_journal`] says which testbed that was).
+/// Undoes and verifies all outstanding faults of a journal, after the run's nemesis has died. Idempotent. `hosts` must be those
+/// of the run; [`crate::read_journal`] identifies its testbed.
 ///
 /// # Errors
-/// The journal cannot be used or is in use by a living nemesis; or something could not be undone, and stays outstanding.
+/// The journal is unusable or locked by a live nemesis, or a fault could not be undone and remains outstanding.
 pub fn heal(
     hosts: Vec<Arc<dyn Host>>,
     journal: &Path,
@@ -333,7 +334,7 @@ fn plain_failure(message: String) -> Failure {
 }
 
 fn refusal(error: JournalError) -> Failure {
-    plain_failure(format!("nothing was done, as it could not be journalled: {error}"))
+    plain_failure(format!("nothing was changed, because the request could not be journalled: {error}"))
 }
 
 #[cfg(test)]

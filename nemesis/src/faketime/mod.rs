@@ -1,29 +1,27 @@
-//! libfaketime: the wall clock of a dynamically linked program, made to run wrong and right again from outside.
+//! Controls the wall clock of a dynamically linked program through libfaketime.
 //!
-//! The library (`LD_PRELOAD`) stands between a program and the clock functions of its C library, and reads before each answer what clock
-//! is wanted from a file, which whoever injects faults replaces as a whole. What a program is started with for that is
-//! [`Libfaketime::environment`] and [`Libfaketime::prepare`]; a program that is linked statically, is setuid, or asks the kernel
-//! by itself (Go's do) goes past it.
+//! The library is loaded with `LD_PRELOAD`, intercepts libc's clock functions, and rereads a configuration file on every call.
+//! The injector replaces that file atomically. [`Libfaketime::environment`] and [`Libfaketime::prepare`] set up the daemon.
+//! Static, setuid and Go programs bypass the library.
 //!
-//! What libfaketime 0.9.10 does, from its source, and what follows from it:
-//! - In the file, `+A xR` means that the clock reads *S* + A + R·(c − *S'*) when the machine's reads c; *S* is when the process began by
-//!   `CLOCK_REALTIME` and *S'* by the clock that is asked for. So a rate that is changed in mid-run would make the clock jump, by
-//!   an amount that only the process knows. But the beginnings are shared among processes in a piece of memory that
-//!   `FAKETIME_SHARED` names, and whoever finds it there takes it as it is: here it is made beforehand, and says [`EPOCH_NS`] for
-//!   all of them. With that the clock is a function of the file and of the machine's clock alone, the same one for every process
-//!   under the same file: another process can read it ([`Course`]).
-//! - A date (of `FAKETIME_FMT`: `%s`, seconds) without a sign is a clock that stands still. `x0` would do it, too, but the library divides by the rate what a
-//!   program wants to wait for: nobody would wake.
-//! - A rate that was read once is used until another one is: all that is written here has one.
-//! - Decimal points are those of the program's locale: so numbers are whole and have exponents, and where that cannot be, `LC_NUMERIC` is `C`.
-//! - The monotonic clocks stay right (`FAKETIME_DONT_FAKE_MONOTONIC`). The kernel knows nothing of the library: a program that waits on a futex until a
-//!   moment of a monotonic clock that is not the kernel's (Rust's `recv_timeout`, C++'s `wait_for`) would wait for years. It is also what happens to real
-//!   machines: it is their wall clocks that are set.
-//! - Waiting for a time (`sleep`, `poll`, `epoll_wait`) takes that time by the clock's rate. Waiting until a moment of the *monotonic* clock by
-//!   `clock_nanosleep` or `pthread_cond_timedwait` (Python's `time.sleep`, Java's timed waits) the library gets wrong as soon as the clock is: after a
-//!   jump such waits end early, while it runs slow or stands still they fail or end at once, while it runs fast they do not end.
-//!   Give such programs jumps only. (As long as the clock is right they are right, too, because [`EPOCH_NS`] is the same for all
-//!   clocks.)
+//! The design follows from the source of libfaketime 0.9.10:
+//!
+//! - `+A xR` in the file means that the clock reads *S* + A + R·(c − *S'*) at machine time c. *S* is the process's start on
+//!   `CLOCK_REALTIME`, and *S'* its start on the requested clock. Changing the rate would thus make the clock jump by an amount
+//!   that only the process knows. However, start times come from the shared memory that `FAKETIME_SHARED` names, so we create it
+//!   in advance with [`EPOCH_NS`] for all clocks. The fake time is then a function of the file and the machine's clock alone, and
+//!   another process can read it ([`Course`]).
+//! - An unsigned date (in seconds: `FAKETIME_FMT` is `%s`) freezes the clock. `x0` would too, but the library divides sleep times
+//!   by the rate, so no sleeper would wake.
+//! - A rate persists until another one is read, so every file that we write has one.
+//! - The decimal point depends on the locale, so numbers are integers with exponents where possible, and `LC_NUMERIC` is `C`.
+//! - Monotonic clocks are not faked (`FAKETIME_DONT_FAKE_MONOTONIC`). Otherwise a futex wait with an absolute monotonic deadline
+//!   (Rust's `recv_timeout`, C++'s `wait_for`) would block for years, because the kernel does not know the fake time. On real
+//!   machines, too, only the wall clock is set.
+//! - Relative waits (`sleep`, `poll`, `epoll_wait`) scale with the rate. The library mishandles absolute *monotonic* deadlines in
+//!   `clock_nanosleep` and `pthread_cond_timedwait` (Python's `time.sleep`, Java's timed waits) whenever the clock is off. After
+//!   a jump they end early; with a slow or frozen clock they fail or return at once; with a fast clock they never end. Use only
+//!   jumps with such programs. Without a fault they work, because [`EPOCH_NS`] is the same for all clocks.
 
 use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Read as _};
@@ -31,13 +29,13 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::files::beside;
+use crate::files::with_suffix;
 
-/// The moment at which processes under libfaketime are told that they began, by all their clocks: any would do.
+/// The start time that processes under libfaketime see on all clocks. The value is arbitrary.
 const EPOCH_NS: i64 = 1_700_000_000_000_000_000;
 
-/// Where Debian, others on 64 bits, and its own Makefile put the library; the one for programs with threads, which serves those without, too.
-const PLACES: &[&str] = &[
+/// Install locations of Debian, other 64-bit distributions and upstream. The thread-safe variant works for all programs.
+const LIBRARY_PATHS: &[&str] = &[
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib64/faketime/libfaketimeMT.so.1",
@@ -45,45 +43,45 @@ const PLACES: &[&str] = &[
     "/usr/local/lib/faketime/libfaketimeMT.so.1",
 ];
 
-/// How the library comes to where it is missing.
+/// Advice for a missing library.
 pub const LIBFAKETIME_FIX: &str =
     "install the library with `cargo xtask setup` or `sudo apt-get install faketime`";
 
 const SHARED_MEMORY: &str = "/dev/shm";
 
-/// Where the library is on this machine; or where it was looked for.
+/// Locates libfaketime on this machine.
 ///
 /// # Errors
-/// If it is in none of the usual places, which are the error.
+/// Returns the searched paths if it is in none of them.
 pub fn find_libfaketime() -> Result<PathBuf, Vec<PathBuf>> {
-    let places: Vec<PathBuf> = PLACES.iter().map(PathBuf::from).collect();
-    // As it is called in the list of what a process has mapped.
-    places.iter().find_map(|place| place.canonicalize().ok()).ok_or(places)
+    let paths: Vec<PathBuf> = LIBRARY_PATHS.iter().map(PathBuf::from).collect();
+    // Canonical, as it appears in `/proc/PID/maps`.
+    paths.iter().find_map(|path| path.canonicalize().ok()).ok_or(paths)
 }
 
-/// By what the clock of a daemon can be made to run wrong.
+/// The mechanism that controls a daemon's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClockMeans {
-    /// It takes commands about its clock from this file: `labrys-store --clock-file`.
+    /// The daemon reads clock commands from this file: `labrys-store --clock-file`.
     File(PathBuf),
-    /// It is started under libfaketime, as most dynamically linked programs can be.
+    /// The daemon runs under libfaketime, which works for most dynamically linked programs.
     Libfaketime(Box<Libfaketime>),
 }
 
-/// What a daemon under libfaketime is started with.
+/// The libfaketime configuration of one daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Libfaketime {
-    /// The library, by its real name.
+    /// Canonical path of the library.
     pub library: PathBuf,
-    /// What says how the clock runs: of this daemon alone.
+    /// The daemon's own timestamp file.
     pub file: PathBuf,
-    /// What is shared among the daemon's processes, a file in `/dev/shm`: unique among those that share that directory.
+    /// Name of the daemon's shared memory; must be unique within `/dev/shm`.
     pub shared: String,
 }
 
 impl Libfaketime {
-    /// What the daemon has in its environment, beside what it would have anyway.
+    /// Returns the additional environment variables of the daemon.
     pub fn environment(&self) -> Vec<(String, String)> {
         let shared = format!("/{0} /{0}", self.shared);
         let pairs = [
@@ -93,32 +91,32 @@ impl Libfaketime {
             ("FAKETIME_NO_CACHE", "1".to_owned()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
             ("FAKETIME_FMT", "%s".to_owned()),
-            // The times of files are the machine's.
+            // Do not fake file timestamps.
             ("NO_FAKE_STAT", "1".to_owned()),
             ("LC_NUMERIC", "C".to_owned()),
         ];
         pairs.map(|(name, value)| (name.to_owned(), value)).to_vec()
     }
 
-    /// Makes what a process finds when it begins, on this machine; called before each start of `program`. A clock that was made to run wrong
-    /// stays so.
+    /// Creates the files that the library needs. Call it on the daemon's machine before each start of `program`. An active clock
+    /// fault is preserved.
     ///
     /// # Errors
-    /// If the library is not there, the program goes past it, or something cannot be written.
+    /// The library is missing, the program bypasses it, or a file cannot be written.
     pub fn prepare(&self, program: &Path) -> std::io::Result<()> {
         if !self.library.is_file() {
             let library = self.library.display();
             let detail = format!("libfaketime is missing at {library}: {LIBFAKETIME_FIX}");
             return Err(Error::new(ErrorKind::NotFound, detail));
         }
-        if let Some(why) = why_unreachable(&head_of(program)?) {
+        if let Some(why) = bypass_reason(&read_first_page(program)?) {
             let program = program.display();
             let detail = format!(
                 "{program} {why}, so libfaketime cannot change its clock. Leave out the clock faults"
             );
             return Err(Error::new(ErrorKind::Unsupported, detail));
         }
-        // New ones each time: a process that was killed may have left the old semaphore locked.
+        // Always recreate them: a killed process may have left the semaphore locked.
         let [memory, semaphore] = self.shared_files();
         replace(&memory, &shared_memory())?;
         replace(&semaphore, &semaphore_content())?;
@@ -128,7 +126,7 @@ impl Libfaketime {
         Ok(())
     }
 
-    /// What is in `/dev/shm` of it.
+    /// Returns the paths of the shared memory and its semaphore.
     pub fn shared_files(&self) -> [PathBuf; 2] {
         let in_memory = |name: String| Path::new(SHARED_MEMORY).join(name);
         [in_memory(self.shared.clone()), in_memory(format!("sem.{}", self.shared))]
@@ -136,26 +134,27 @@ impl Libfaketime {
 }
 
 fn replace(file: &Path, content: &[u8]) -> std::io::Result<()> {
-    let draft = beside(file, ".draft");
+    let temporary = with_suffix(file, ".draft");
     let at = |error: Error| Error::new(error.kind(), format!("{}: {error}", file.display()));
     file.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(at)?;
-    std::fs::write(&draft, content).and_then(|()| std::fs::rename(&draft, file)).map_err(at)
+    std::fs::write(&temporary, content).and_then(|()| std::fs::rename(&temporary, file)).map_err(at)
 }
 
-/// Two counters, and the beginning by each of four clocks: seconds, nanoseconds.
+/// libfaketime's shared state: two counters, then the start time on each of four clocks as seconds and nanoseconds.
 fn shared_memory() -> Vec<u8> {
-    let beginning = [EPOCH_NS / 1_000_000_000, EPOCH_NS % 1_000_000_000];
-    let numbers = [0_i64, 0].into_iter().chain(beginning.repeat(4));
+    let start_time = [EPOCH_NS / 1_000_000_000, EPOCH_NS % 1_000_000_000];
+    let numbers = [0_i64, 0].into_iter().chain(start_time.repeat(4));
     numbers.flat_map(i64::to_ne_bytes).collect()
 }
 
-/// A free semaphore as glibc has it in a file, where a word has 64 bits: its value, nobody who waits; the mark of one between processes.
+/// An unlocked named semaphore in 64-bit glibc's layout: value 1 without waiters, and the process-shared flag.
 fn semaphore_content() -> Vec<u8> {
     [1_u64, 128, 0, 0].into_iter().flat_map(u64::to_ne_bytes).collect()
 }
 
-/// The first page of a program, with its headers and notes. Empty for a name to be looked for; or for none, of which the start itself will tell.
-fn head_of(program: &Path) -> std::io::Result<Vec<u8>> {
+/// Reads the first page of a program, which has its ELF headers and notes. Empty if the path cannot be opened, e.g. a name to
+/// look up in `PATH`.
+fn read_first_page(program: &Path) -> std::io::Result<Vec<u8>> {
     let mut head = Vec::new();
     if let Ok(file) = std::fs::File::open(program) {
         file.take(4096).read_to_end(&mut head)?;
@@ -163,9 +162,9 @@ fn head_of(program: &Path) -> std::io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// Why a program with this head reads the clock without the library, if it does. One in Go may load it all the same.
-fn why_unreachable(head: &[u8]) -> Option<&'static str> {
-    // The type and the name of the ELF note with Go's build ID.
+/// Returns why the program bypasses the library, if it does. Go programs do even if they load it.
+fn bypass_reason(head: &[u8]) -> Option<&'static str> {
+    // Type and name of the ELF note that has Go's build ID.
     const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
     match head.windows(GO_NOTE.len()).any(|bytes| bytes == GO_NOTE) {
         true => Some("is written in Go"),
@@ -173,7 +172,7 @@ fn why_unreachable(head: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Looks for a program header of the kind `PT_INTERP` in the head of a little-endian file of 64 bits.
+/// Returns whether a 64-bit little-endian ELF file lacks a `PT_INTERP` header.
 fn has_no_interpreter(head: &[u8]) -> bool {
     const MAGIC: &[u8] = b"\x7fELF\x02\x01";
     const PT_INTERP: u32 = 3;
@@ -186,22 +185,22 @@ fn has_no_interpreter(head: &[u8]) -> bool {
         let (size, count) = (usize::try_from(number(54, 2)?).ok()?, usize::try_from(number(56, 2)?).ok()?);
         (0..count).map(|index| number(first.checked_add(index * size)?, 4)).collect()
     };
-    // One whose headers are elsewhere is given the benefit of the doubt: it is looked at when it runs.
+    // If the headers are beyond the first page, assume dynamic linking. The running process is checked later.
     head.starts_with(MAGIC) && kinds().is_some_and(|kinds| !kinds.contains(&u64::from(PT_INTERP)))
 }
 
-/// How a clock runs: a straight line over the machine's clock. Pure.
+/// A fake clock as a linear function of the machine's clock.
 ///
-/// The first line of its [text](Course::text) is for the library, the second one for whoever changes it next.
+/// The first line of its [text](Course::text) is for the library. The second is its JSON form, for the next update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Course {
-    /// When the machine's wall clock reads this,
+    /// Reference point on the machine's wall clock.
     pub at_ns: i64,
-    /// this one is so far ahead,
+    /// Offset at the reference point.
     pub ahead_ns: i64,
-    /// and gains so many thousandths of what that gains.
+    /// Rate relative to the machine's clock.
     pub rate_permille: u64,
-    /// The jumps that it has made, by the faults that asked for them.
+    /// Jumps made so far, by fault id.
     pub jumps: BTreeMap<u64, Jump>,
 }
 
@@ -211,15 +210,15 @@ pub(crate) struct Jump {
     pub to_ns: i64,
 }
 
-/// Within so long after the machine's clock was read is a course the valid one; if it takes longer, the clock may run back by as much.
-const CHANGED_WITHIN_NS: i64 = 50_000_000;
+/// Time allowed between reading the machine's clock and installing a new course. If it takes longer, the clock may step back.
+const INSTALL_WINDOW_NS: i64 = 50_000_000;
 
 impl Course {
     pub fn right(at_ns: i64) -> Course {
         Course { at_ns, ahead_ns: 0, rate_permille: 1000, jumps: BTreeMap::new() }
     }
 
-    /// What the clock reads when the machine's reads this.
+    /// Returns the fake time at a machine time.
     pub fn reading_ns(&self, machine_ns: i64) -> i64 {
         let passed_ns = i128::from(machine_ns) - i128::from(self.at_ns);
         let gained_ns = (passed_ns * i128::from(self.rate_permille)).div_euclid(1000);
@@ -231,14 +230,14 @@ impl Course {
         self.reading_ns(machine_ns).saturating_sub(machine_ns)
     }
 
-    /// The course from now on, at another rate and without a jump. Whenever it begins within the next [`CHANGED_WITHIN_NS`], the
-    /// clock does not run back; it jumps ahead by what the two rates come to in that time, at most.
+    /// Returns a course that continues at another rate. If it is installed within [`INSTALL_WINDOW_NS`], the clock does not step
+    /// back, and steps forward by at most the rate difference over that time.
     pub fn at_rate(&self, now_ns: i64, rate_permille: u64) -> Course {
-        let meet_ns = if rate_permille < self.rate_permille { now_ns + CHANGED_WITHIN_NS } else { now_ns };
+        let meet_ns = if rate_permille < self.rate_permille { now_ns + INSTALL_WINDOW_NS } else { now_ns };
         Course { at_ns: meet_ns, ahead_ns: self.ahead_ns(meet_ns), rate_permille, jumps: self.jumps.clone() }
     }
 
-    /// The course after a jump, which is remembered under the number of its fault and not made a second time.
+    /// Returns the course after a jump. Idempotent per fault.
     pub fn jumped(mut self, fault: u64, by_ms: u64) -> Course {
         if !self.jumps.contains_key(&fault) {
             let from_ns = self.ahead_ns;
@@ -250,12 +249,12 @@ impl Course {
     }
 
     pub fn text(&self) -> String {
-        // Plain numbers with text as keys: they are always JSON.
-        let notes = serde_json::to_string(self).unwrap_or_default();
-        format!("{}\n# {notes}\n", self.command())
+        // Cannot fail: all fields are numbers or maps with numeric keys.
+        let json = serde_json::to_string(self).unwrap_or_default();
+        format!("{}\n# {json}\n", self.command())
     }
 
-    /// What the library is told; never longer than the 255 bytes that it reads.
+    /// Returns the line for the library, which reads at most 255 bytes.
     fn command(&self) -> String {
         if self.rate_permille == 0 {
             let frozen_at_ns = self.reading_ns(self.at_ns).max(0);

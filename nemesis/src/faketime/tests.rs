@@ -1,4 +1,4 @@
-//! Courses, the text of them, and what a program is started with.
+//! Tests of clock courses, their file format, and the checks before a daemon starts.
 
 use proptest::prelude::*;
 
@@ -20,7 +20,7 @@ fn a_new_clock_course_continues_from_the_last_reading() {
     let frozen_at = frozen.reading_ns(NOW_NS);
     assert_eq!(frozen.reading_ns(NOW_NS + 99 * SECOND_NS), frozen_at);
     let again = frozen.at_rate(NOW_NS + 20 * SECOND_NS, 1_000);
-    assert_eq!(again.reading_ns(NOW_NS + 20 * SECOND_NS), frozen_at, "what it lost stays lost");
+    assert_eq!(again.reading_ns(NOW_NS + 20 * SECOND_NS), frozen_at, "the offset remains");
     assert_eq!(Course::read(&again.text()), Some(again));
 }
 
@@ -34,7 +34,7 @@ fn the_file_for_libfaketime_has_whole_numbers_and_always_a_rate() {
     let offset_ns = (NOW_NS - EPOCH_NS) / 10;
     assert_eq!(line(&slow), format!("-{offset_ns}e-9 x1100e-3"));
     let frozen = right.at_rate(NOW_NS, 0);
-    assert_eq!(line(&frozen), "1795000000.173456789 x1", "where it will be when this is read at the latest");
+    assert_eq!(line(&frozen), "1795000000.173456789 x1", "the latest time at which it can be installed");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_file_without_a_clock_course_is_read_as_none() {
     }
 }
 
-/// The head of a program whose program headers are of these kinds.
+/// Builds the first page of an ELF file with program headers of these types.
 fn program(kinds: &[u32]) -> Vec<u8> {
     let mut head = vec![0; 64];
     head[..6].copy_from_slice(b"\x7fELF\x02\x01");
@@ -67,10 +67,10 @@ fn only_a_program_without_a_loader_or_in_go_is_refused() {
         assert!(!has_no_interpreter(&program(&[6, 1])[..length]), "{length}: too little to check");
     }
     let itself = std::env::current_exe().unwrap();
-    assert_eq!(why_unreachable(&head_of(&itself).unwrap()), None, "Rust's programs for glibc have one");
-    // As in Debian's etcd 3.4: the sizes of name and content, the type, the name, the content.
+    assert_eq!(bypass_reason(&read_first_page(&itself).unwrap()), None, "Rust's programs for glibc have one");
+    // As in Debian's etcd 3.4: name size, content size, type, name, content.
     let in_go = [&program(&[6, 3, 4])[..], b"\x04\0\0\0\x53\0\0\0\x04\0\0\0Go\0\0NnmWVMan"].concat();
-    assert_eq!(why_unreachable(&in_go), Some("is written in Go"));
+    assert_eq!(bypass_reason(&in_go), Some("is written in Go"));
 }
 
 #[test]
@@ -78,26 +78,26 @@ fn a_program_that_cannot_load_the_library_is_refused_before_anything_is_changed(
     let directory = tempfile::tempdir().unwrap();
     let static_program = directory.path().join("static");
     std::fs::write(&static_program, program(&[1])).unwrap();
-    let means = Libfaketime {
+    let config = Libfaketime {
         library: directory.path().join("none"),
         file: directory.path().join("faketime"),
         shared: "labrys-test-refused".into(),
     };
-    let refusal = means.prepare(Path::new("sh")).unwrap_err().to_string();
+    let refusal = config.prepare(Path::new("sh")).unwrap_err().to_string();
     assert!(
         refusal.contains("libfaketime is missing at") && refusal.contains("apt-get install faketime"),
         "{refusal}"
     );
-    let means = Libfaketime { library: static_program.clone(), ..means };
-    let refusal = means.prepare(&static_program).unwrap_err().to_string();
+    let config = Libfaketime { library: static_program.clone(), ..config };
+    let refusal = config.prepare(&static_program).unwrap_err().to_string();
     assert!(refusal.contains("linked statically"), "{refusal}");
-    assert!(!means.file.exists() && means.shared_files().iter().all(|file| !file.exists()));
+    assert!(!config.file.exists() && config.shared_files().iter().all(|file| !file.exists()));
 }
 
 proptest! {
     #[test]
     fn a_clock_never_runs_back_if_its_changes_begin_in_time(
-        changes in prop::collection::vec((0_i64..5 * SECOND_NS, 0_i64..CHANGED_WITHIN_NS, 0_u64..3_000, 0_u64..2_000), 1..20)
+        changes in prop::collection::vec((0_i64..5 * SECOND_NS, 0_i64..INSTALL_WINDOW_NS, 0_u64..3_000, 0_u64..2_000), 1..20)
     ) {
         let mut now_ns = NOW_NS;
         let mut course = Course::right(now_ns);
@@ -106,8 +106,8 @@ proptest! {
             let next = course.at_rate(now_ns, rate_permille);
             let begins_ns = now_ns + late_ns;
             let gap_ns = next.reading_ns(begins_ns) - course.reading_ns(begins_ns);
-            let most_ns = CHANGED_WITHIN_NS * i64::try_from(rate_permille.abs_diff(course.rate_permille)).unwrap() / 1000;
-            // Rounded twice.
+            let most_ns = INSTALL_WINDOW_NS * i64::try_from(rate_permille.abs_diff(course.rate_permille)).unwrap() / 1000;
+            // Allow for two roundings.
             prop_assert!((-2..=most_ns + 2).contains(&gap_ns), "{gap_ns}");
             course = next.jumped(number, jump_ms);
             prop_assert!(course.command().len() < 255);

@@ -1,71 +1,70 @@
-//! The packet filter as text: what `iptables-save -c` says about our chain in one of its tables, and what
-//! `iptables-restore --noflush` must be told to change it. Pure.
+//! Parses the output of `iptables-save -c` and generates input for `iptables-restore --noflush`. No I/O.
 //!
-//! All rules of a run in a table are in one chain of its own, `LABRYS-<run tag>`, to which INPUT jumps before anything else, so
-//! that packets of established connections are hit too. Each rule carries the id of its fault in a comment. Only rules with
-//! that comment, that chain and the jump to it are ever deleted; nothing is flushed.
+//! In each table, all rules of a run are in one chain, `LABRYS-<run tag>`. INPUT jumps to it first, so that established
+//! connections are affected too. Each rule has its fault's id in a comment. Only those rules, the chain and the jump are ever
+//! deleted; nothing is flushed.
 //!
-//! `iptables-restore` applies the whole text or nothing. Declaring a chain (`:NAME - [0:0]`) that exists empties it, even
-//! with `--noflush`; so a chain is declared only when it was not there.
+//! `iptables-restore` is atomic. Declaring an existing chain (`:NAME - [0:0]`) flushes it even with `--noflush`, so the chain is
+//! declared only if it is missing.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use crate::journal::RunTag;
 
-/// The table that packets meet first, in which they can wait, or be duplicated, and still be dropped.
+/// The table that packets traverse first. They are queued or duplicated there, and can still be dropped later.
 pub(super) const MANGLE: &str = "mangle";
 
-/// The table that packets meet last, in which they are dropped.
+/// The table that packets traverse last. They are dropped there.
 pub(super) const FILTER: &str = "filter";
 
-/// Our part of a table, as a fault sees it.
+/// The run's chain in one table, from the perspective of one fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Filter {
     table: &'static str,
     chain: String,
     comment: String,
     chain_exists: bool,
-    /// How many times INPUT jumps to our chain.
+    /// Number of jumps from INPUT to the chain.
     jumps: usize,
-    /// It does so before anything else.
+    /// Whether the first rule of INPUT is such a jump.
     jump_is_first: bool,
-    /// Those of all faults of the run.
+    /// The rules of all faults of the run.
     rules: Vec<Rule>,
 }
 
-/// What is to become of packets from somewhere.
+/// A rule that a fault requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct RuleSpec {
     pub table: &'static str,
     pub source: IpAddr,
-    /// Which of them, if not all: ` -m …`, or nothing.
+    /// Additional match arguments (` -m …`), or empty.
     pub matches: String,
     pub target: &'static str,
-    /// What the target takes besides: ` --queue-num 7`, or nothing.
+    /// Options of the target (` --queue-num 7`), or empty.
     pub options: String,
 }
 
-impl Wanted {
-    pub fn drop(source: IpAddr) -> Wanted {
-        Wanted { table: FILTER, source, matches: String::new(), target: "DROP", options: String::new() }
+impl RuleSpec {
+    pub fn drop(source: IpAddr) -> RuleSpec {
+        RuleSpec { table: FILTER, source, matches: String::new(), target: "DROP", options: String::new() }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rule {
     pub source: Option<IpAddr>,
-    /// What becomes of them: `DROP`.
+    /// The jump target, e.g. `DROP`.
     pub target: String,
     pub packets: u64,
     pub bytes: u64,
-    /// The words after the chain's name, as they were printed.
+    /// The rule's arguments after the chain name, verbatim.
     specification: String,
     comment: String,
 }
 
 impl Filter {
-    /// Reads the output of `iptables-save -c -t TABLE`. Lines that do not concern us are skipped, whatever they are.
+    /// Parses the output of `iptables-save -c -t TABLE`. Skips unrelated and malformed lines.
     pub fn parse(table: &'static str, saved: &str, run_tag: &RunTag, fault_id: u64) -> Filter {
         let (chain, comment) = (format!("LABRYS-{run_tag}"), format!("labrys-{run_tag}-{fault_id}"));
         let jump = format!("INPUT -j {chain}");
@@ -91,36 +90,36 @@ impl Filter {
         self.rules.iter().filter(|rule| rule.comment == self.comment)
     }
 
-    /// Whether rules of the fault do all that is wanted, as many as there are of it, before any other rule of the table sees the packets.
-    pub fn does(&self, wanted: &[Wanted]) -> bool {
-        let is_one = |rule: &&Rule| {
-            wanted.iter().any(|one| rule.source == Some(one.source) && rule.target == one.target)
+    /// Returns whether all `wanted` rules are installed, ahead of any other rule of the table.
+    pub fn does(&self, wanted: &[RuleSpec]) -> bool {
+        let is_wanted = |rule: &&Rule| {
+            wanted.iter().any(|spec| rule.source == Some(spec.source) && rule.target == spec.target)
         };
         self.jump_is_first
-            && self.own_rules().filter(is_one).count() >= wanted.len()
-            && wanted.iter().all(|one| self.has(one))
+            && self.own_rules().filter(is_wanted).count() >= wanted.len()
+            && wanted.iter().all(|spec| self.has(spec))
     }
 
-    fn has(&self, wanted: &Wanted) -> bool {
-        // A fault may send packets of one sender to two queues.
+    fn has(&self, wanted: &RuleSpec) -> bool {
+        // A fault may send one source's packets to two queues.
         let queue = wanted.options.split(" --queue-bypass").next().filter(|_| wanted.target == "NFQUEUE");
-        let is_it = |rule: &Rule| {
+        let is_match = |rule: &Rule| {
             rule.source == Some(wanted.source)
                 && rule.target == wanted.target
                 && queue.is_none_or(|queue| format!("{} ", rule.specification).contains(&format!("{queue} ")))
         };
-        self.own_rules().any(is_it)
+        self.own_rules().any(is_match)
     }
 
-    /// Whether nothing is left of the fault, nor an empty chain or a jump to it.
+    /// Returns whether the fault's rules are gone, and no empty chain or jump to it remains.
     pub fn is_clean(&self) -> bool {
         let has_empty_chain = self.rules.is_empty() && (self.chain_exists || self.jumps > 0);
         self.own_rules().next().is_none() && !has_empty_chain
     }
 
-    /// The text that makes the fault do what is wanted, in order; `None` if it does already. Those of one source and
-    /// target, but for queues, are there all or none.
-    pub fn script_to_add(&self, all_wanted: &[Wanted]) -> Option<String> {
+    /// Returns the script that adds the missing rules in order, or `None` if none is missing. Rules with the same source and
+    /// target, other than queues, are assumed to be all present or all absent.
+    pub fn script_to_add(&self, all_wanted: &[RuleSpec]) -> Option<String> {
         let Filter { chain, comment, .. } = self;
         let mut body = String::new();
         if !self.jump_is_first {
@@ -133,7 +132,7 @@ impl Filter {
             let _ = writeln!(body, "-I INPUT 1 -j {chain}");
         }
         for wanted in all_wanted.iter().filter(|wanted| !self.has(wanted)) {
-            let Wanted { source, matches, target, options, .. } = wanted;
+            let RuleSpec { source, matches, target, options, .. } = wanted;
             let _ = writeln!(
                 body,
                 "-A {chain} -s {source}{matches} -m comment --comment {comment} -j {target}{options}"
@@ -142,7 +141,8 @@ impl Filter {
         self.script(&body)
     }
 
-    /// The text that takes away all rules of the fault, and the chain if no rules remain; `None` if there is nothing to do.
+    /// Returns the script that removes the fault's rules, and the chain if it becomes empty; `None` if there is nothing to
+    /// remove.
     pub fn script_to_remove(&self) -> Option<String> {
         let chain = &self.chain;
         let mut body = String::new();
@@ -177,14 +177,14 @@ impl Rule {
         Rule { source, target, packets, bytes, specification: specification.to_owned(), comment }
     }
 
-    /// Whether it hands packets to this queue.
-    pub fn names_queue(&self, number: u16) -> bool {
+    /// Returns whether the rule sends packets to this queue.
+    pub fn uses_queue(&self, number: u16) -> bool {
         let words: Vec<&str> = self.specification.split_ascii_whitespace().collect();
         words.windows(2).any(|pair| pair[0] == "--queue-num" && pair[1] == number.to_string())
     }
 }
 
-/// `[12:1008] -A CHAIN …` → `(12, 1008)` and `CHAIN …`; counters may be missing.
+/// Splits `[12:1008] -A CHAIN …` into `(12, 1008)` and `CHAIN …`. The counters are optional.
 fn split_rule(line: &str) -> Option<((u64, u64), &str)> {
     if let Some(rule) = line.strip_prefix("-A ") {
         return Some(((0, 0), rule.trim_end()));
@@ -198,20 +198,20 @@ fn split_rule(line: &str) -> Option<((u64, u64), &str)> {
 mod tests {
     use super::*;
 
-    /// The filter that this text says, as a fault of the run `t` sees it.
+    /// Parses `saved` for a fault of the run `t`.
     fn filter(table: &'static str, saved: &str, fault_id: u64) -> Filter {
         Filter::parse(table, saved, &"t".parse().unwrap(), fault_id)
     }
 
-    fn dropped(source: &str) -> [Wanted; 1] {
-        [Wanted::drop(address(source))]
+    fn dropped(source: &str) -> [RuleSpec; 1] {
+        [RuleSpec::drop(address(source))]
     }
 
     fn address(text: &str) -> IpAddr {
         text.parse().unwrap()
     }
 
-    /// As printed by iptables v1.8.9 (both back ends), with rules of others around ours.
+    /// Output of iptables v1.8.9 (both back ends), with third-party rules around ours.
     const SAVED: &str = "\
 # Generated by iptables-save v1.8.9 (nf_tables)
 *filter
@@ -252,7 +252,7 @@ COMMIT
 
     #[test]
     fn the_first_fault_declares_the_chain_and_the_second_must_not() {
-        let sources = [address("10.0.0.7"), address("10.0.0.8")].map(Wanted::drop);
+        let sources = [address("10.0.0.7"), address("10.0.0.8")].map(RuleSpec::drop);
         assert_eq!(
             filter(FILTER, "", 5).script_to_add(&sources).unwrap(),
             "*filter\n:LABRYS-t - [0:0]\n-I INPUT 1 -j LABRYS-t\n\
@@ -299,9 +299,9 @@ COMMIT
     fn rules_of_one_source_with_other_targets_are_told_apart_and_each_table_has_its_own_text() {
         let source = address("10.0.0.1");
         let matches = " -m statistic --mode random --probability 0.25".to_owned();
-        let lost = Wanted { matches, ..Wanted::drop(source) };
+        let lost = RuleSpec { matches, ..RuleSpec::drop(source) };
         let options = " --queue-num 7 --queue-bypass".to_owned();
-        let queued = Wanted { target: "NFQUEUE", options, ..Wanted::drop(source) };
+        let queued = RuleSpec { target: "NFQUEUE", options, ..RuleSpec::drop(source) };
         assert_eq!(
             filter(MANGLE, "", 1).script_to_add(&[lost.clone(), queued.clone()]).unwrap(),
             "*mangle\n:LABRYS-t - [0:0]\n-I INPUT 1 -j LABRYS-t\n\

@@ -1,15 +1,14 @@
-//! Disks: full, failing, slow, corrupted; done by the disk that is mounted over the node's directory ([`crate::run_disk`]), if
-//! there is one.
+//! Disk faults: a full, failing, slow or corrupting disk, implemented by the disk mounted over the node's directory
+//! ([`crate::run_disk`]).
 //!
-//! What is verified is what the disk says that it does and did: the operations that went otherwise are counted where that happened, and
-//! they are the effect. Corruption has an effect only when a program has read it.
+//! The disk counts the affected operations, and that count is the evidence. Corruption takes effect only when a program reads it.
 //!
-//! A daemon may end of it, as a correct one should rather than go on with what it cannot trust. Which process got which error is
-//! written down before that process knows ([`crate::DiskError`]), so its end is told from a crash. When the fault is over, a
-//! daemon that met it ends or goes on: one that is dead, and that no other fault holds, is started again.
+//! A correct daemon may exit on a disk error rather than continue with data that it cannot trust. The disk logs each affected
+//! process before returning the error ([`crate::DiskError`]), so such an exit can be distinguished from a crash. When the fault
+//! ends, a dead daemon is restarted unless another fault holds it down.
 //!
-//! Should the disk itself have died, its mount is taken away: the directory underneath has what the daemon saw last, and it is
-//! started on that.
+//! If the disk process has died, its mount is removed, and the daemon restarts on the last visible state in the underlying
+//! directory.
 
 use std::fmt;
 
@@ -18,25 +17,25 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};
 
-use super::injector::{Done, Injector, Node, Problem};
-use super::network::LONGEST_DELAY_MS;
+use super::injector::{Injector, Node, StepError, StepResult};
+use super::network::MAX_DELAY_MS;
 use super::resource::is_suspended;
 use super::{Fault, not_in};
-use crate::disk::{DiskAct, DiskAnswer, DiskKind, DiskOutcome, Remote};
+use crate::disk::{DiskAction, DiskAnswer, DiskClient, DiskKind, DiskOutcome};
 use crate::evidence::Effect;
-use crate::kinds::{Aim, Row};
+use crate::kinds::{KindSpec, TargetChooser};
 use crate::poll::Patience;
 use crate::sequences;
 use crate::target::Target;
 
-/// What happens to a node's disk.
+/// A fault of a node's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "what they are is what `Display` says")]
+#[allow(missing_docs, reason = "`Display` describes the variants")]
 pub enum DiskFault {
     SlowSyncMs(u64),
     Full,
-    /// The next sync fails; those after it succeed, without having written what that one was to write.
+    /// The next sync fails. Later syncs succeed, but do not write its data.
     SyncFails,
     FlipBit,
     ReadsFail,
@@ -45,19 +44,19 @@ pub enum DiskFault {
     NextReadFails,
     NextWriteFails,
     Truncate,
-    /// A part of one file is what it was before it was written last, zeros if it was nothing.
+    /// A lost write: a range of a file reverts to its previous content, or to zeros.
     StaleChunk,
     SwapChunks,
 }
 
 impl DiskFault {
-    /// Whether it is a matter of bytes that go wrong by themselves, rather than of operations.
+    /// Returns whether the fault corrupts data rather than affecting operations.
     pub fn is_corruption(self) -> bool {
         use DiskFault::{FlipBit, StaleChunk, SwapChunks, Truncate};
         matches!(self, FlipBit | Truncate | StaleChunk | SwapChunks)
     }
 
-    /// Whether the simulator cannot have it.
+    /// Returns whether the simulator does not support the fault.
     pub fn needs_real_nodes(self) -> bool {
         use DiskFault::{NextReadFails, NextWriteFails, ReadsFail};
         matches!(self, ReadsFail | NextReadFails | NextWriteFails)
@@ -65,7 +64,7 @@ impl DiskFault {
 
     pub(super) fn out_of_range(self) -> Option<String> {
         match self {
-            DiskFault::SlowSyncMs(ms) => not_in("slow-sync-ms", ms, 1..=LONGEST_DELAY_MS),
+            DiskFault::SlowSyncMs(ms) => not_in("slow-sync-ms", ms, 1..=MAX_DELAY_MS),
             _ => None,
         }
     }
@@ -90,38 +89,40 @@ impl fmt::Display for DiskFault {
     }
 }
 
-pub(super) const KINDS: &[Row] = &[
-    Row::new("disk", "disks are slow or full, or a sync fails", any_disk),
-    Row::new("disk-slow", "syncs take 5 to 300 ms longer", |rng, aim| {
+pub(super) const KINDS: &[KindSpec] = &[
+    KindSpec::new("disk", "disks are slow or full, or a sync fails", any_disk),
+    KindSpec::new("disk-slow", "syncs take 5 to 300 ms longer", |rng, aim| {
         let fault = DiskFault::SlowSyncMs(rng.random_range(5..=300));
         disk(aim.any(rng)?, fault)
     }),
-    Row::new("disk-full", "no space is left on a minority's disks", |_, aim| {
+    KindSpec::new("disk-full", "no space is left on a minority's disks", |_, aim| {
         disk(aim.few(), DiskFault::Full)
     }),
-    Row::new("disk-sync-fails", "one sync of each disk of a minority fails; later ones succeed", |_, aim| {
-        disk(aim.few(), DiskFault::SyncFails)
-    }),
-    Row::new("disk-errors", "writes or syncs of a minority's disks fail", |rng, aim| {
+    KindSpec::new(
+        "disk-sync-fails",
+        "one sync of each disk of a minority fails; later ones succeed",
+        |_, aim| disk(aim.few(), DiskFault::SyncFails),
+    ),
+    KindSpec::new("disk-errors", "writes or syncs of a minority's disks fail", |rng, aim| {
         disk(aim.few(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
     }),
-    Row::sequence(
+    KindSpec::sequence(
         "disk-error-power-cut",
         "a minority loses power soon after a full disk or a failed sync",
         sequences::power_cut_after_error,
     ),
-    Row::new(
+    KindSpec::new(
         "disk-read-errors",
         "reads of a minority's disks fail, one or all (not in the simulator)",
         |rng, aim| disk(aim.few(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?),
     ),
-    Row::new(
+    KindSpec::new(
         "disk-bit-flip",
         "a bit of one node's disk is flipped; never on a majority in one run",
         |_, aim| disk(aim.or(Target::One), DiskFault::FlipBit),
     )
-    .streaming("disk-rot"),
-    Row::new(
+    .with_stream("disk-rot"),
+    KindSpec::new(
         "disk-corruption",
         "bits are flipped, chunks stale or swapped on one node's disk; never on a majority in one run",
         |rng, aim| {
@@ -129,15 +130,15 @@ pub(super) const KINDS: &[Row] = &[
             disk(aim.or(Target::One), *faults.choose(rng)?)
         },
     )
-    .streaming("disk-decay"),
-    Row::new(
+    .with_stream("disk-decay"),
+    KindSpec::new(
         "disk-truncate",
         "a file of one node is truncated: a correct store may fail under this; never on a majority in one run",
         |_, aim| disk(aim.or(Target::One), DiskFault::Truncate),
     ),
 ];
 
-fn any_disk(rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
+fn any_disk(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
     let fault = match rng.random_range(0..3) {
         0 => DiskFault::SlowSyncMs(rng.random_range(5..=300)),
         1 => DiskFault::Full,
@@ -152,87 +153,86 @@ fn disk(target: Target, fault: DiskFault) -> Option<Fault> {
 
 pub(super) struct Disk;
 
-pub(super) const GONE: &str = "the process that is its disk has died";
+pub(super) const GONE: &str = "the disk process has died";
 
 impl Injector for Disk {
-    fn check(&self, node: &Node<'_>) -> Done {
+    fn check(&self, node: &Node<'_>) -> StepResult {
         remote(node).map(drop)
     }
 
-    fn apply(&self, node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::Disk { fault, .. } = node.fault.resolved else { return Ok(()) };
-        let act = DiskAct::Fault { fault, seed: seed(node) };
-        let answer = remote(node)?.change_acts(node.engine.patience, |acts| {
+        let act = DiskAction::Fault { fault, seed: seed(node) };
+        let answer = remote(node)?.change_actions(node.engine.patience, |acts| {
             acts.insert(node.fault_id(), act);
         })?;
         Ok(answer.map(drop).ok_or(GONE)?)
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
+    fn verify(&self, node: &Node<'_>) -> StepResult {
         let outcomes = remote(node)?.answer()?.map(|answer| answer.outcomes).unwrap_or_default();
         match outcomes.get(&node.fault_id()).cloned() {
             Some(DiskOutcome::Holds) => {}
             Some(DiskOutcome::Corrupted { file, offset, bytes }) => {
-                node.saw(Effect::DiskCorrupted { file, offset, bytes });
+                node.record(Effect::DiskCorrupted { file, offset, bytes });
             }
             Some(DiskOutcome::NothingToCorrupt) => {
-                let words = "had nothing on its disk that could go wrong".to_owned();
-                node.saw(Effect::Other { words, is_effect: false });
+                let words = "had no data that could be corrupted".to_owned();
+                node.record(Effect::Other { words, is_effect: false });
             }
             Some(DiskOutcome::Failed(why)) => return Err(why.into()),
             Some(DiskOutcome::PowerOff | DiskOutcome::PowerLost(_)) | None => {
-                return Err("its disk does not report the fault".into());
+                return Err("the disk did not acknowledge the fault".into());
             }
         }
         Ok(())
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
-        if let Some(answer) = end_act(node)? {
+    fn undo(&self, node: &Node<'_>) -> StepResult {
+        if let Some(answer) = end_action(node)? {
             let operations = answer.operations.get(&node.fault_id()).copied().unwrap_or(0);
-            node.saw_once(Effect::DiskAffected { operations });
+            node.record_once(Effect::DiskAffected { operations });
             let is_slow = matches!(node.fault.resolved, Fault::Disk { fault: DiskFault::SlowSyncMs(_), .. });
             if operations > 0 && !is_slow {
-                wait_until_it_ends_or_goes_on(node, &answer)?;
+                wait_for_exit_or_progress(node, &answer)?;
             }
         }
-        node.start_again()
+        node.restart()
     }
 
-    fn verify_undone(&self, node: &Node<'_>) -> Done {
+    fn verify_undone(&self, node: &Node<'_>) -> StepResult {
         let command = remote(node)?.command()?;
         if command.is_some_and(|command| command.acts.contains_key(&node.fault_id())) {
             return Err("its disk still has the fault".into());
         }
-        node.has_come_back()
+        node.verify_running()
     }
 }
 
-/// A daemon that got an error may be about to end: until it has, or has synced something since, it is not known whether it will.
-/// One that does neither for a fifth of the time that anything else is waited for goes on: other faults have their times, too,
-/// and an answer to an error does not take longer. One that never got this error, or that another fault has stopped, is not
-/// waited for.
-fn wait_until_it_ends_or_goes_on(node: &Node<'_>, since: &DiskAnswer) -> Done {
+/// Waits until a daemon that got an error has either exited or completed another sync, so that undo knows whether to restart it.
+/// Gives up after a fifth of the usual timeout, to avoid delaying other faults. Does not wait for a daemon that was not hit or is
+/// suspended.
+fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> StepResult {
     let disk = remote(node)?;
     let met = disk.met(node.fault_id())?;
     let patience = Patience { settle_ms: node.engine.patience.settle_ms / 5, ..node.engine.patience };
     patience.wait_for(|| {
         match node.living()? {
             Some(living) if met.contains(&living.0.pid) && !is_suspended(node, living) => {}
-            _ => return Ok::<_, Problem>(Some(())),
+            _ => return Ok::<_, StepError>(Some(())),
         }
-        // A command without anything new makes the disk say how far it is.
-        let answer = disk.change_acts(node.engine.patience, |_| {})?;
+        // A command without changes makes the disk report its counters.
+        let answer = disk.change_actions(node.engine.patience, |_| {})?;
         Ok(answer.is_none_or(|answer| answer.syncs > since.syncs).then_some(()))
     })?;
     Ok(())
 }
 
-/// Ends what the disk does for the fault. `None`: its process has died, and what it had mounted is taken away. A real file system works
-/// without: under who uses it it is left alone.
-pub(super) fn end_act(node: &Node<'_>) -> Result<Option<DiskAnswer>, Problem> {
+/// Ends the fault's action on the disk. Returns `None` if the disk process has died; its mount is then removed, except for an
+/// ext4 that is still in use.
+pub(super) fn end_action(node: &Node<'_>) -> Result<Option<DiskAnswer>, StepError> {
     let disk = remote(node)?;
-    let answer = disk.change_acts(node.engine.patience, |acts| {
+    let answer = disk.change_actions(node.engine.patience, |acts| {
         acts.remove(&node.fault_id());
     })?;
     if answer.is_none() {
@@ -241,19 +241,18 @@ pub(super) fn end_act(node: &Node<'_>) -> Result<Option<DiskAnswer>, Problem> {
         {
             disk.detach(&command.directory)?;
         }
-        node.saw(Effect::DiskGone);
+        node.record(Effect::DiskGone);
     }
     Ok(answer)
 }
 
-pub(super) fn remote<'a>(node: &Node<'a>) -> Result<Remote<'a>, Problem> {
+pub(super) fn remote<'a>(node: &Node<'a>) -> Result<DiskClient<'a>, StepError> {
     let command_file = node.daemon()?.disk_file.clone();
-    let command_file =
-        command_file.ok_or("its disk cannot fail: nothing is mounted over its directory that could")?;
-    Ok(Remote { host: node.host, command_file })
+    let command_file = command_file.ok_or("no fault-injecting disk is mounted over its directory")?;
+    Ok(DiskClient { host: node.host, command_file })
 }
 
-/// Of what the disk of a node does by chance in this fault.
+/// Returns the seed for the disk's random choices in this fault.
 pub(super) fn seed(node: &Node<'_>) -> u64 {
     Seed(node.fault_id()).fork(&node.engine.run_tag.to_string()).fork(node.name).0
 }

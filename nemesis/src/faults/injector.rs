@@ -1,8 +1,8 @@
-//! What an injector is, and what it works with on a node.
+//! The [`Injector`] trait, and the per-node context in which it runs.
 //!
-//! Invariants: every step may be repeated; `undo` works from the fault alone, whether it was applied wholly, in part or not at all, with or
-//! without its evidence; a step on one node does not depend on another node. What a fault shares with others that overlap it (a stopped
-//! process, a dead node, a chain of rules) goes when the last of them is undone.
+//! Invariants: every step is idempotent. `undo` works from the fault alone, whether it was applied fully, partly or not at all,
+//! with or without evidence. A step on one node does not depend on other nodes. State that overlapping faults share (a stopped
+//! process, a dead node, a chain of rules) is released by the last undo.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,29 +14,29 @@ use crate::evidence::{Effect, NodeFailure, Observation, Step};
 use crate::host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use crate::protocol::ActiveFault;
 
-/// Why a step failed on a node: only people read it.
-pub(crate) type Problem = Box<dyn std::error::Error + Send + Sync>;
+/// The error of a step on a node. It is only displayed, never matched.
+pub(crate) type StepError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What came of a step on a node. What was seen before it failed counts all the same.
-pub(crate) type Done = Result<(), Problem>;
+/// The result of a step on a node. Observations made before a failure are kept.
+pub(crate) type StepResult = Result<(), StepError>;
 
 /// Applies and undoes the faults of one family, on one node at a time.
 pub(crate) trait Injector: Sync {
-    /// Why the fault could not be undone, and hence must not be applied, by what is known: the host is not touched.
-    fn check(&self, _node: &Node<'_>) -> Done {
+    /// Checks the preconditions for applying and undoing the fault, without touching the host.
+    fn check(&self, _node: &Node<'_>) -> StepResult {
         Ok(())
     }
-    /// Looks at what it will be done to. What is seen is journalled before [`Injector::apply`].
-    fn prepare(&self, _node: &Node<'_>) -> Done {
+    /// Records the state that undo will need. It is journalled before [`Injector::apply`].
+    fn prepare(&self, _node: &Node<'_>) -> StepResult {
         Ok(())
     }
-    fn apply(&self, node: &Node<'_>) -> Done;
-    fn verify(&self, _node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult;
+    fn verify(&self, _node: &Node<'_>) -> StepResult {
         Ok(())
     }
-    fn undo(&self, node: &Node<'_>) -> Done;
-    fn verify_undone(&self, node: &Node<'_>) -> Done {
-        node.has_come_back()
+    fn undo(&self, node: &Node<'_>) -> StepResult;
+    fn verify_undone(&self, node: &Node<'_>) -> StepResult {
+        node.verify_running()
     }
 }
 
@@ -44,28 +44,28 @@ pub(crate) trait Injector: Sync {
 pub(crate) struct StepReport {
     pub observations: Vec<Observation>,
     pub failures: Vec<NodeFailure>,
-    /// How these nodes' daemons are started from now on, where that has changed; it is in the journal already.
+    /// Changed daemon specifications, by node. They are already journalled.
     pub daemons: BTreeMap<String, DaemonSpec>,
 }
 
 const NO_SUCH_NODE: &str = "unknown node";
 
 impl Engine {
-    pub(crate) fn host(&self, name: &str) -> Result<&dyn Host, Problem> {
+    pub(crate) fn host(&self, name: &str) -> Result<&dyn Host, StepError> {
         Ok(self.hosts.get(name).ok_or(NO_SUCH_NODE)?.as_ref())
     }
 
-    /// The nodes on which something is to be done for a fault.
+    /// Returns the nodes on which a fault's steps run.
     fn nodes_of<'a>(&'a self, fault: &'a ActiveFault) -> Vec<&'a str> {
         match &fault.resolved {
             Fault::Network { .. } => network::receivers(self, fault),
-            // The cluster is changed from one place.
+            // One node coordinates the change for the whole cluster.
             Fault::Membership { .. } => fault.resolved.nodes().into_iter().take(1).collect(),
             resolved => resolved.nodes(),
         }
     }
 
-    pub(crate) fn objections(&self, fault: &ActiveFault) -> Vec<NodeFailure> {
+    pub(crate) fn check_preconditions(&self, fault: &ActiveFault) -> Vec<NodeFailure> {
         let mut named = fault.resolved.nodes();
         if let Fault::Partition(cut) = &fault.resolved {
             named.extend(cut.links.iter().map(|link| link.from.as_str()));
@@ -82,37 +82,38 @@ impl Engine {
         self.nodes_of(fault).into_iter().filter_map(objection).collect()
     }
 
-    /// Takes a step on all nodes that are acted upon here, on each in a thread of its own.
+    /// Runs a step on the engine's affected nodes, one thread each.
     pub(crate) fn take(&self, fault: &ActiveFault, step: Step) -> StepReport {
         let only = self.only.as_deref();
         let nodes = self.nodes_of(fault).into_iter().filter(|node| only.is_none_or(|only| only == *node));
         let mut report = StepReport::default();
         std::thread::scope(|threads| {
-            let workers: Vec<_> =
-                nodes.map(|name| (name, threads.spawn(move || take_on(self, fault, name, step)))).collect();
+            let workers: Vec<_> = nodes
+                .map(|name| (name, threads.spawn(move || run_on_node(self, fault, name, step))))
+                .collect();
             for (name, worker) in workers {
-                let of_node = worker.join().unwrap_or_else(|_| StepReport {
+                let node_report = worker.join().unwrap_or_else(|_| StepReport {
                     failures: vec![failure(name, step, &"the injector panicked".into())],
                     ..StepReport::default()
                 });
-                report.observations.extend(of_node.observations);
-                report.failures.extend(of_node.failures);
-                report.daemons.extend(of_node.daemons);
+                report.observations.extend(node_report.observations);
+                report.failures.extend(node_report.failures);
+                report.daemons.extend(node_report.daemons);
             }
         });
         report
     }
 }
 
-fn take_on(engine: &Engine, fault: &ActiveFault, name: &str, step: Step) -> StepReport {
+fn run_on_node(engine: &Engine, fault: &ActiveFault, name: &str, step: Step) -> StepReport {
     let node = match Node::new(engine, fault, name) {
         Ok(node) => node,
-        Err(problem) => {
-            return StepReport { failures: vec![failure(name, step, &problem)], ..StepReport::default() };
+        Err(error) => {
+            return StepReport { failures: vec![failure(name, step, &error)], ..StepReport::default() };
         }
     };
     let injector = injector_of(&node);
-    let done = match step {
+    let result = match step {
         Step::Prepare => injector.prepare(&node),
         Step::Apply => injector.apply(&node),
         Step::Verify => injector.verify(&node),
@@ -120,17 +121,17 @@ fn take_on(engine: &Engine, fault: &ActiveFault, name: &str, step: Step) -> Step
         Step::VerifyUndone => injector.verify_undone(&node),
     };
     let mut report = node.report.into_inner();
-    report.failures.extend(done.err().map(|problem| failure(name, step, &problem)));
+    report.failures.extend(result.err().map(|error| failure(name, step, &error)));
     report
 }
 
-fn failure(node: &str, step: Step, problem: &Problem) -> NodeFailure {
-    NodeFailure { node: node.to_owned(), step, detail: problem.to_string() }
+fn failure(node: &str, step: Step, error: &StepError) -> NodeFailure {
+    NodeFailure { node: node.to_owned(), step, detail: error.to_string() }
 }
 
 pub(crate) struct Node<'a> {
     pub engine: &'a Engine,
-    /// With what has been seen of it so far.
+    /// The fault, with the evidence of its earlier steps.
     pub fault: &'a ActiveFault,
     pub name: &'a str,
     pub host: &'a dyn Host,
@@ -138,27 +139,27 @@ pub(crate) struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub fn new(engine: &'a Engine, fault: &'a ActiveFault, name: &'a str) -> Result<Node<'a>, Problem> {
+    pub fn new(engine: &'a Engine, fault: &'a ActiveFault, name: &'a str) -> Result<Node<'a>, StepError> {
         Ok(Node { engine, fault, name, host: engine.host(name)?, report: RefCell::default() })
     }
 
-    pub fn saw(&self, effect: Effect) {
-        self.saw_on(self.name, effect);
+    pub fn record(&self, effect: Effect) {
+        self.record_on(self.name, effect);
     }
 
-    /// Notes it unless an earlier step of the fault has seen such a thing here: an undoing may be repeated.
-    pub fn saw_once(&self, effect: Effect) {
+    /// Records an effect unless an earlier step recorded one of the same variant here. Undo may be retried.
+    pub fn record_once(&self, effect: Effect) {
         if !self.earlier().any(|seen| discriminant(seen) == discriminant(&effect)) {
-            self.saw(effect);
+            self.record(effect);
         }
     }
 
-    /// Notes what was seen on a node, this or another one.
-    pub fn saw_on(&self, node: &str, effect: Effect) {
+    /// Records an effect on any node.
+    pub fn record_on(&self, node: &str, effect: Effect) {
         self.report.borrow_mut().observations.push(Observation { node: node.to_owned(), effect });
     }
 
-    pub fn starts_from_now_on(&self, node: &str, daemon: DaemonSpec) {
+    pub fn set_daemon_spec(&self, node: &str, daemon: DaemonSpec) {
         self.report.borrow_mut().daemons.insert(node.to_owned(), daemon);
     }
 
@@ -166,29 +167,29 @@ impl<'a> Node<'a> {
         self.fault.report.fault_id
     }
 
-    /// What earlier steps of the fault have seen here.
+    /// Returns the effects that this fault's earlier steps recorded on this node.
     pub fn earlier(&self) -> impl Iterator<Item = &'a Effect> {
         self.fault.report.evidence.on(self.name)
     }
 
-    /// The other faults that are applied here, or may be.
+    /// Returns the other active faults that target this node.
     pub fn others(&self) -> impl Iterator<Item = &'a ActiveFault> {
         let name = self.name;
         let is_here = move |other: &&ActiveFault| other.resolved.nodes().contains(&name);
         self.engine.active_besides(self.fault_id()).filter(is_here)
     }
 
-    /// What has been seen here of other faults.
+    /// Returns the effects that other active faults recorded on this node.
     pub fn effects_of_others(&self) -> impl Iterator<Item = &'a Effect> {
         let name = self.name;
         self.engine.active_besides(self.fault_id()).flat_map(move |other| other.report.evidence.on(name))
     }
 
-    pub fn daemon(&self) -> Result<&'a DaemonSpec, Problem> {
-        Ok(self.engine.daemons.get(self.name).ok_or("it is not known how to start its daemon")?)
+    pub fn daemon(&self) -> Result<&'a DaemonSpec, StepError> {
+        Ok(self.engine.daemons.get(self.name).ok_or("the daemon's start command is unknown")?)
     }
 
-    /// Its daemon and what that does; `None` if there is none that is alive.
+    /// Returns the daemon and its state, if it is alive.
     pub fn living(&self) -> Result<Option<(ProcessIdentity, ProcessState)>, HostError> {
         let Some(process) = self.host.daemon()? else { return Ok(None) };
         let state = self.host.process_state(process)?;
@@ -199,68 +200,69 @@ impl<'a> Node<'a> {
         Ok(self.host.process_state(process)? == ProcessState::Gone)
     }
 
-    /// What came of something done to a process; `None` if it failed because the process is gone.
-    pub fn unless_gone<T, E: Into<Problem>>(
+    /// Maps an error to `None` if the process has exited.
+    pub fn unless_gone<T, E: Into<StepError>>(
         &self,
         process: ProcessIdentity,
-        done: Result<T, E>,
-    ) -> Result<Option<T>, Problem> {
-        match done {
-            Ok(done) => Ok(Some(done)),
+        result: Result<T, E>,
+    ) -> Result<Option<T>, StepError> {
+        match result {
+            Ok(result) => Ok(Some(result)),
             Err(_) if self.is_gone(process)? => Ok(None),
-            Err(problem) => Err(problem.into()),
+            Err(error) => Err(error.into()),
         }
     }
 
-    /// Sends a signal; `false` if the process died before it could be sent.
-    pub fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<bool, Problem> {
+    /// Sends a signal. Returns `false` if the process had already exited.
+    pub fn signal(&self, process: ProcessIdentity, signal: Signal) -> Result<bool, StepError> {
         Ok(self.unless_gone(process, self.host.signal(process, signal))?.is_some())
     }
 
-    /// The state of a process once `is_settled` holds of it. `otherwise` says what it has not done, or still does, if that takes too long.
+    /// Waits until the process's state satisfies `is_settled`. `otherwise` describes the failure for the timeout message.
     pub fn settled(
         &self,
         process: ProcessIdentity,
         otherwise: &str,
         is_settled: impl Fn(ProcessState) -> bool,
-    ) -> Result<ProcessState, Problem> {
+    ) -> Result<ProcessState, StepError> {
         let patience = self.engine.patience;
         let settled = patience.wait_for(|| {
             let state = self.host.process_state(process)?;
             Ok::<_, HostError>(is_settled(state).then_some(state))
         })?;
-        let late = || format!("process {} {otherwise} after {} ms", process.pid, patience.settle_ms);
-        Ok(settled.ok_or_else(late)?)
+        let timed_out = || format!("process {} {otherwise} after {} ms", process.pid, patience.settle_ms);
+        Ok(settled.ok_or_else(timed_out)?)
     }
 
-    /// Has a process that may be stopped go on.
-    pub fn go_on(&self, process: ProcessIdentity) -> Done {
+    /// Sends SIGCONT and waits until the process is no longer stopped.
+    pub fn resume(&self, process: ProcessIdentity) -> StepResult {
         self.signal(process, Signal::Continue)?;
         self.settled(process, "is still stopped", |state| state != ProcessState::Stopped).map(drop)
     }
 
-    pub fn wait_for_end(&self, process: ProcessIdentity) -> Done {
+    pub fn wait_for_exit(&self, process: ProcessIdentity) -> StepResult {
         self.settled(process, "is not gone", |state| state == ProcessState::Gone).map(drop)
     }
 
-    /// Whether a process has ended by itself, or of the fault at hand: not of another fault, nor because the nodes are over.
-    pub fn has_ended(&self, process: ProcessIdentity) -> Result<bool, HostError> {
-        Ok(self.is_to_live() && self.is_gone(process)? && self.host.daemon()? == Some(process))
+    /// Returns whether the daemon has exited by itself or because of this fault, rather than because of another fault or the
+    /// shutdown.
+    pub fn has_exited(&self, process: ProcessIdentity) -> Result<bool, HostError> {
+        Ok(self.should_be_running() && self.is_gone(process)? && self.host.daemon()? == Some(process))
     }
 
-    /// Kills the daemon and sees that it is gone; `None`: it was dead already.
-    pub fn kill(&self) -> Result<Option<ProcessIdentity>, Problem> {
+    /// Kills the node and waits until it is gone. Returns the daemon, or `None` if it was already dead.
+    pub fn kill(&self) -> Result<Option<ProcessIdentity>, StepError> {
         let Some((process, _)) = self.living()? else { return Ok(None) };
         if !self.signal(process, Signal::Kill)? {
             return Ok(None);
         }
-        self.wait_for_end(process)?;
+        self.wait_for_exit(process)?;
         self.verify_no_unknown_listener()?;
         Ok(Some(process))
     }
 
     /// Verifies a kill or a pause from outside: no process that the signal missed serves the node's port.
-    pub fn verify_no_unknown_listener(&self) -> Done {
+    pub fn verify_no_unknown_listener(&self) -> StepResult {
         let Some(port) = self.engine.daemons.get(self.name).and_then(|daemon| daemon.port) else {
             return Ok(());
         };
@@ -274,37 +276,37 @@ impl<'a> Node<'a> {
         Ok(self.engine.patience.wait_for(closed)?.ok_or_else(still_open)?)
     }
 
-    /// Sees that the daemon is dead.
-    pub fn is_down(&self) -> Done {
+    /// Verifies that the node is down.
+    pub fn verify_down(&self) -> StepResult {
         match self.living()? {
             None => self.verify_no_unknown_listener(),
             Some((process, _)) => {
-                Err(format!("something else has started the daemon again, as process {}", process.pid).into())
+                Err(format!("something else restarted the daemon as process {}", process.pid).into())
             }
         }
     }
 
-    /// Whether another fault goes on to hold the node down.
+    /// Returns whether another fault holds the node down.
     pub fn is_held_down(&self) -> bool {
         self.others().any(|other| other.resolved.holds_down())
     }
 
-    /// Whether another fault may end a daemon by its disk, as soon as it is started.
+    /// Returns whether another fault affects the node's disk, which may make a restarted daemon exit at once.
     pub fn has_disk_fault(&self) -> bool {
         self.others().any(|other| matches!(other.resolved, Fault::Disk { .. }))
     }
 
-    /// Whether its daemon must be alive when the fault at hand is undone.
-    pub fn is_to_live(&self) -> bool {
-        !self.is_held_down() && !self.has_disk_fault() && !self.engine.nodes_are_over
+    /// Returns whether the daemon must be alive after this fault is undone.
+    pub fn should_be_running(&self) -> bool {
+        !self.is_held_down() && !self.has_disk_fault() && !self.engine.is_shut_down
     }
 
-    /// Starts the daemon, unless it lives, another fault holds the node down, or nodes are over.
-    pub fn start_again(&self) -> Done {
-        if self.engine.nodes_are_over {
+    /// Restarts the daemon, unless it is alive, another fault holds it down, or the nodes have been shut down.
+    pub fn restart(&self) -> StepResult {
+        if self.engine.is_shut_down {
             return Ok(());
         }
-        self.saw(if self.is_held_down() {
+        self.record(if self.is_held_down() {
             Effect::StillHeld
         } else if let Some((process, _)) = self.living()? {
             Effect::AlreadyRunning { process }
@@ -314,9 +316,9 @@ impl<'a> Node<'a> {
         Ok(())
     }
 
-    /// Sees that the daemon is alive, if it must be.
-    pub fn has_come_back(&self) -> Done {
-        if self.is_to_live() && self.living()?.is_none() {
+    /// Verifies that the daemon is alive, if it should be.
+    pub fn verify_running(&self) -> StepResult {
+        if self.should_be_running() && self.living()?.is_none() {
             return Err("the daemon exited right after it was started".into());
         }
         Ok(())

@@ -1,35 +1,30 @@
-//! Kills: the daemon dies by SIGKILL, and is started again, on what it had on disk, when the fault ends.
+//! Kills: the node's processes get SIGKILL, and the daemon is restarted on its data when the fault ends.
 //!
-//! A kill holds *nodes*: while several kills of a node overlap it stays down, and the last one to end starts it. A node
-//! whose daemon was dead when the kill came (killed by another, or crashed) was not affected, and is held and started all the
-//! same. A daemon that is found alive at the end (somebody else started it) is left alone. A paused daemon is alive. Where a supervisor starts
-//! the daemon again at once, the kill has taken effect, and its evidence says what happened then.
+//! A kill holds a *node* down: with overlapping kills, the last one to end restarts it. If the daemon was already dead, the kill
+//! has no effect but still holds and restarts the node. A daemon that something else has restarted is left alone. A paused daemon
+//! counts as alive. If a supervisor restarts the daemon at once, the kill still counts, and the evidence records the restart.
 //!
-//! A daemon counts as started when it is seen alive once; whether it becomes ready is for the harness to observe.
+//! A restart succeeds as soon as the process is seen alive. The harness checks readiness.
 
 use super::Fault;
-use super::injector::{Done, Injector, Node};
+use super::injector::{Injector, Node, StepResult};
 use crate::evidence::Effect;
-use crate::kinds::Row;
+use crate::kinds::KindSpec;
 use crate::sequences::{crash_loop, kills_in_election, rolling_restart};
 
-pub(super) const KINDS: &[Row] = &[
-    Row::new("kill", "processes are killed (SIGKILL) and started again", |rng, aim| {
+pub(super) const KINDS: &[KindSpec] = &[
+    KindSpec::new("kill", "processes are killed (SIGKILL) and restarted", |rng, aim| {
         Some(Fault::Kill { target: aim.any(rng)? })
     }),
-    Row::sequence(
-        "kill-rolling",
-        "every node killed and started again, one after the other",
-        rolling_restart,
-    ),
-    Row::sequence(
+    KindSpec::sequence("kill-rolling", "every node is killed and restarted in turn", rolling_restart),
+    KindSpec::sequence(
         "kill-loop",
-        "one node or a minority killed as soon as they have begun to work, again and again",
+        "one node or a minority is killed repeatedly, right after each restart",
         crash_loop,
     ),
-    Row::sequence(
+    KindSpec::sequence(
         "kill-election",
-        "the leader killed, and other nodes killed and started again at once while a new leader is elected",
+        "the leader is killed, and other nodes are killed and restarted during the election",
         kills_in_election,
     ),
 ];
@@ -37,27 +32,27 @@ pub(super) const KINDS: &[Row] = &[
 pub(super) struct Kill;
 
 impl Injector for Kill {
-    fn check(&self, node: &Node<'_>) -> Done {
+    fn check(&self, node: &Node<'_>) -> StepResult {
         node.daemon().map(drop)
     }
 
-    fn apply(&self, node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
         let killed = node.kill()?;
-        node.saw(killed.map_or(Effect::NoProcess, |process| Effect::ProcessKilled { process }));
+        node.record(killed.map_or(Effect::NoProcess, |process| Effect::ProcessKilled { process }));
         Ok(())
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
+    fn verify(&self, node: &Node<'_>) -> StepResult {
         let Some((process, _)) = node.living()? else { return Ok(()) };
         let is_another = |effect: &Effect| matches!(effect, Effect::ProcessKilled { process: killed } if *killed != process);
         if !node.earlier().any(is_another) {
             return Err(format!("the daemon is alive, as process {}", process.pid).into());
         }
-        node.saw(Effect::AlreadyRunning { process });
+        node.record(Effect::AlreadyRunning { process });
         Ok(())
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
-        node.start_again()
+    fn undo(&self, node: &Node<'_>) -> StepResult {
+        node.restart()
     }
 }

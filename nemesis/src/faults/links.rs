@@ -1,14 +1,13 @@
-//! What happens to packets on links, by rules in the packet filter of the node that receives them: partitions and network faults.
+//! The injector of partitions and network faults: iptables rules on the receiving node.
 //!
-//! So every link and direction is a matter of one node, and the counters of the rules say to how many packets it happened. How the rules are
-//! kept apart from those of others is told in [`super::chain`]. Per node, applying a partition costs two calls of the host (read the filter,
-//! change it), verifying one.
+//! Each directed link is thus controlled by one node, and the rules' counters are the evidence. [`super::chain`] explains how the
+//! rules coexist with others. Applying a partition costs two host commands per node (read and change); verifying it costs one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::chain::{FILTER, Filter, MANGLE, Wanted};
-use super::injector::{Done, Injector, Node, Problem};
+use super::chain::{FILTER, Filter, MANGLE, RuleSpec};
+use super::injector::{Injector, Node, StepError, StepResult};
 use super::{Fault, network, partition};
 use crate::engine::Engine;
 use crate::evidence::Effect;
@@ -17,72 +16,74 @@ use crate::journal::RunTag;
 
 pub(super) struct Links;
 
-/// How long `iptables-restore` waits for the lock that others may hold, in seconds.
+/// Timeout of `iptables-restore` for the xtables lock.
 const LOCK_WAIT_S: &str = "5";
 
-/// Rules for one version of IP in one table of a receiver.
-struct Part {
+/// A receiver's rules for one IP version and one table.
+struct RuleSet {
     tools: &'static str,
     table: &'static str,
-    wanted: Vec<Wanted>,
+    wanted: Vec<RuleSpec>,
 }
 
 impl Injector for Links {
-    fn check(&self, node: &Node<'_>) -> Done {
-        network::check_holder(node)
+    fn check(&self, node: &Node<'_>) -> StepResult {
+        network::check_packet_program(node)
     }
 
-    fn apply(&self, node: &Node<'_>) -> Done {
-        network::start_holder(node)?;
+    fn apply(&self, node: &Node<'_>) -> StepResult {
+        network::start_packet_process(node)?;
         for part in parts(node)? {
             change(node.host, part.tools, part.read(node)?.script_to_add(&part.wanted))?;
         }
         Ok(())
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
+    fn verify(&self, node: &Node<'_>) -> StepResult {
         for part in parts(node)? {
             if !part.read(node)?.does(&part.wanted) {
                 return Err(format!("not all of its rules are active in the table `{}`", part.table).into());
             }
             let senders: BTreeSet<IpAddr> = part.wanted.iter().map(|wanted| wanted.source).collect();
             for sender in senders {
-                node.saw(Effect::LinkAffected { from: name_of(node.engine, Some(sender)) });
+                node.record(Effect::LinkAffected { from: name_of(node.engine, Some(sender)) });
             }
         }
         network::check_queue(node)
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
+    fn undo(&self, node: &Node<'_>) -> StepResult {
         let is_held = network::has_queue(node)?;
         for part in parts(node)? {
             let filter = part.read(node)?;
             change(node.host, part.tools, filter.script_to_remove())?;
-            // What the rules have counted has gone with them.
-            tell_counts(node, &filter, is_held);
+            // The counters were deleted with the rules, so record them now.
+            record_counters(node, &filter, is_held);
         }
-        network::end_holder(node)
+        network::stop_packet_process(node)
     }
 
-    fn verify_undone(&self, node: &Node<'_>) -> Done {
+    fn verify_undone(&self, node: &Node<'_>) -> StepResult {
         for part in parts(node)? {
             if !part.read(node)?.is_clean() {
-                return Err(format!("a rule of it, or an empty chain, is still in `{}`", part.table).into());
+                return Err(
+                    format!("one of its rules, or an empty chain, is still in `{}`", part.table).into()
+                );
             }
         }
-        network::wait_for_the_end_of_the_queue(node)
+        network::wait_for_queue_release(node)
     }
 }
 
-fn parts(node: &Node<'_>) -> Result<Vec<Part>, Problem> {
+fn parts(node: &Node<'_>) -> Result<Vec<RuleSet>, StepError> {
     let all = match &node.fault.resolved {
         Fault::Partition(cut) => partition::rules(node, cut)?,
         Fault::Network { fault, .. } => network::rules(node, *fault),
         _ => Vec::new(),
     };
-    let part = |(tools, is_version_4, table): (&'static str, bool, &'static str)| {
-        let is_in_it = |one: &&Wanted| one.table == table && one.source.is_ipv4() == is_version_4;
-        Part { tools, table, wanted: all.iter().filter(is_in_it).cloned().collect() }
+    let part = |(tools, is_ipv4, table): (&'static str, bool, &'static str)| {
+        let belongs = |one: &&RuleSpec| one.table == table && one.source.is_ipv4() == is_ipv4;
+        RuleSet { tools, table, wanted: all.iter().filter(belongs).cloned().collect() }
     };
     let places = [
         ("iptables", true, FILTER),
@@ -93,8 +94,8 @@ fn parts(node: &Node<'_>) -> Result<Vec<Part>, Problem> {
     Ok(places.into_iter().map(part).filter(|part| !part.wanted.is_empty()).collect())
 }
 
-impl Part {
-    fn read(&self, node: &Node<'_>) -> Result<Filter, Problem> {
+impl RuleSet {
+    fn read(&self, node: &Node<'_>) -> Result<Filter, StepError> {
         read(node.host, self.tools, self.table, &node.engine.run_tag, node.fault_id())
     }
 }
@@ -105,13 +106,13 @@ fn read(
     table: &'static str,
     run_tag: &RunTag,
     fault_id: u64,
-) -> Result<Filter, Problem> {
+) -> Result<Filter, StepError> {
     let saved = host.run(&format!("{tools}-save"), &["-c", "-t", table])?;
     Ok(Filter::parse(table, &saved, run_tag, fault_id))
 }
 
-/// Hosts give commands no input, so a shell does.
-fn change(host: &dyn Host, tools: &str, script: Option<String>) -> Done {
+/// Pipes the script through a shell, because [`Host::run`] has no standard input.
+fn change(host: &dyn Host, tools: &str, script: Option<String>) -> StepResult {
     if let Some(script) = script {
         let command = format!("printf %s \"$1\" | {tools}-restore --noflush -w {LOCK_WAIT_S}");
         host.run("sh", &["-c", &command, "sh", &script])?;
@@ -119,16 +120,16 @@ fn change(host: &dyn Host, tools: &str, script: Option<String>) -> Done {
     Ok(())
 }
 
-/// How many packets of each sender the rules of the fault have counted. Those go on counting when the process that holds packets has died, and
-/// packets pass: without it (`is_held`) that is no effect.
-fn tell_counts(node: &Node<'_>, filter: &Filter, is_held: bool) {
+/// Records the packet counters of the fault's rules, by sender. Queue rules keep counting after the packet process has died,
+/// although packets then pass unchanged, so they are skipped unless `is_held`.
+fn record_counters(node: &Node<'_>, filter: &Filter, is_held: bool) {
     let mut counted: BTreeMap<(String, &str), (u64, u64)> = BTreeMap::new();
     for rule in filter.own_rules() {
         let how = match rule.target.as_str() {
             "TEE" => "duplicated",
             "REJECT" => "answered by a reset",
             "NFQUEUE" if !is_held => continue,
-            "NFQUEUE" if rule.names_queue(network::corrupt_queue_number(node)) => "corrupted",
+            "NFQUEUE" if rule.uses_queue(network::corrupt_queue_number(node)) => "corrupted",
             "NFQUEUE" => "held back",
             _ => DROPPED,
         };
@@ -136,7 +137,7 @@ fn tell_counts(node: &Node<'_>, filter: &Filter, is_held: bool) {
         (*packets, *bytes) = (*packets + rule.packets, *bytes + rule.bytes);
     }
     for ((from, how), (packets, bytes)) in counted {
-        node.saw(match how {
+        node.record(match how {
             DROPPED => Effect::PacketsDropped { from, packets, bytes },
             how => Effect::PacketsChanged { from, how: how.to_owned(), packets },
         });
@@ -150,31 +151,30 @@ fn name_of(engine: &Engine, address: Option<IpAddr>) -> String {
     sender.map_or_else(|| "somebody".to_owned(), |(name, _)| name.clone())
 }
 
-/// A partition may be made of programs and modules of which each works by itself; so all of them are tried, by the very texts
-/// that a run uses: packets from `sender` are dropped by `host`, which is verified, and not any more, which is verified too. `content_only`:
-/// those with content alone, which needs a module more.
+/// Probes whether partitions work on `host`: adds the rules that a run would use to drop packets from `sender`, removes them, and
+/// verifies both. `content_only` probes the data-only rules, which need another kernel module.
 ///
 /// # Errors
-/// In words, which step failed, and what the program said.
+/// A description of the failed step, with the program's output.
 pub fn try_partition(host: &dyn Host, sender: IpAddr, content_only: bool) -> Result<(), String> {
     let cut = partition::dropped(host, sender, content_only);
     try_cut(host, sender, &cut).map_err(|problem| problem.to_string())
 }
 
-fn try_cut(host: &dyn Host, sender: IpAddr, cut: &[Wanted]) -> Done {
+fn try_cut(host: &dyn Host, sender: IpAddr, cut: &[RuleSpec]) -> StepResult {
     let tools = if sender.is_ipv4() { "iptables" } else { "ip6tables" };
     let run_tag: RunTag = "trial".parse()?;
     let read_filter = || read(host, tools, FILTER, &run_tag, 0);
     change(host, tools, read_filter()?.script_to_add(cut))?;
     let tried = read_filter();
-    // Whatever came of it.
+    // Clean up even if the read failed.
     change(host, tools, read_filter()?.script_to_remove())?;
     let left = read_filter()?;
     if !tried?.does(cut) {
         return Err(format!("{tools}-restore accepted a rule that {tools}-save does not show").into());
     }
     if !left.is_clean() {
-        return Err(format!("{tools}-restore did not remove what it was to remove").into());
+        return Err(format!("{tools}-restore did not remove the rule").into());
     }
     Ok(())
 }
@@ -182,7 +182,7 @@ fn try_cut(host: &dyn Host, sender: IpAddr, cut: &[Wanted]) -> Done {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake::{fake_host, fake_host_version_6};
+    use crate::fake::{fake_host, fake_ipv6_host};
 
     #[test]
     fn a_trial_partition_leaves_the_filter_as_it_was_and_reports_what_failed() {
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_trial_partition_of_ipv6_uses_ip6tables() {
-        let host = fake_host_version_6(1);
+        let host = fake_ipv6_host(1);
         try_partition(host.as_ref(), "fd00::9".parse().unwrap(), false).unwrap();
         assert!(host.done().iter().all(|step| step.contains("ip6tables-")), "{:?}", host.done());
     }

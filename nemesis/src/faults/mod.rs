@@ -1,7 +1,8 @@
-//! Faults as data, and what carries them out: a file for each family, with what a fault of it can be, the kinds of it that a user can name, and
-//! its injector. What users are told of them is in `docs/faults.md`.
+//! The fault types and their injectors. Each family has a module with its parameters, its named kinds and its injector.
+//! `docs/faults.md` is the user documentation.
 //!
-//! A new family is a file, and a variant of [`Fault`] and of [`Family`]; the compiler finds the places in between, but for [`Family::ALL`].
+//! To add a family, add a module and a variant to [`Fault`] and [`Family`]. The compiler finds all other places except
+//! [`Family::ALL`].
 
 mod application;
 mod chain;
@@ -39,16 +40,16 @@ pub use self::resource::{
 };
 pub use self::restart::RestartData;
 use crate::commands::NodeCommandName;
-use crate::kinds::Row;
+use crate::kinds::KindSpec;
 use crate::target::Target;
 
-/// How far a fault is decided: its target is described ([`Target`]), or it is these [`Nodes`].
+/// The stage of a fault: planned with a symbolic [`Target`], or resolved to [`Nodes`].
 pub trait Stage: Clone + fmt::Debug + Eq + Hash + Serialize + DeserializeOwned {
-    /// What a partition is then.
+    /// The representation of a partition at this stage.
     type Cut: Clone + fmt::Debug + Eq + Hash + Serialize + DeserializeOwned;
 }
 
-/// The names of nodes, in order.
+/// Sorted node names.
 pub type Nodes = Vec<String>;
 
 impl Stage for Target {
@@ -59,19 +60,19 @@ impl Stage for Nodes {
     type Cut = Cut;
 }
 
-/// A fault. A planned one has a [`Target`], from which [`crate::resolve`] makes the [`Nodes`] of the one that is applied, journalled, recorded
-/// and replayed.
+/// A fault. [`crate::resolve`] turns a planned `Fault<Target>` into the `Fault<Nodes>` that is applied, journalled, recorded and
+/// replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", bound = "")]
-#[allow(missing_docs, reason = "a field is whom it hits, or is told at its type")]
+#[allow(missing_docs, reason = "the fields are documented at their types")]
 pub enum Fault<On: Stage = Target> {
-    /// Links drop packets: those between nodes, or those between clients and nodes.
+    /// Links between nodes, or between clients and nodes, drop packets.
     Partition(On::Cut),
     /// Processes are stopped (SIGSTOP) and later continued (SIGCONT).
     Pause { target: On },
-    /// Processes are killed (SIGKILL) and later started again on what they had on disk.
+    /// Processes are killed (SIGKILL) and later restarted on their data.
     Kill { target: On },
-    /// Nodes lose power, and with it what was not synced; later they are started again.
+    /// Nodes lose power and unsynced data, and are later restarted.
     PowerCut {
         target: On,
         #[serde(default)]
@@ -79,24 +80,24 @@ pub enum Fault<On: Stage = Target> {
     },
     /// Messages from and to nodes are lost, duplicated, reordered, delayed or corrupted.
     Network { target: On, fault: LinkFault },
-    /// Clocks go wrong.
+    /// Clocks drift, jump or freeze.
     Clock { target: On, change: ClockChange },
-    /// Disks go wrong.
+    /// Disks fail, fill up, slow down or corrupt data.
     Disk { target: On, fault: DiskFault },
     /// Nodes run a command, which is undone at the end if it can be.
     Application { target: On, command: NodeCommandName },
-    /// The cluster's members, or its leader, are changed.
+    /// The cluster's membership or leader changes.
     Membership { target: On, change: MembershipChange },
-    /// Processes run short of what the machine gives them.
+    /// Processes run short of a resource.
     Resource { target: On, fault: ResourceFault },
-    /// Nodes are started again under their names, and not on what they had.
+    /// Nodes restart with empty or stale data under the same identity.
     Restart { target: On, data: RestartData },
 }
 
-/// Which variant of [`Fault`] it is.
+/// The variant of a [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "they are told at `Fault`")]
+#[allow(missing_docs, reason = "documented at `Fault`")]
 pub enum Family {
     Partition,
     Pause,
@@ -128,7 +129,7 @@ pub(crate) fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
 }
 
 impl Family {
-    /// Every family.
+    /// All families.
     pub const ALL: [Family; 11] = [
         Family::Partition,
         Family::Pause,
@@ -143,17 +144,17 @@ impl Family {
         Family::Restart,
     ];
 
-    /// With which the names of its kinds begin.
+    /// Returns the name, which is also the prefix of its kinds' names.
     pub fn name(self) -> &'static str {
         self.name_and_kinds().0
     }
 
-    /// The kinds that a user can name: general names first, then those that fix more.
-    pub(crate) fn kinds(self) -> &'static [Row] {
+    /// Returns its kinds, the most general first.
+    pub(crate) fn kinds(self) -> &'static [KindSpec] {
         self.name_and_kinds().1
     }
 
-    fn name_and_kinds(self) -> (&'static str, &'static [Row]) {
+    fn name_and_kinds(self) -> (&'static str, &'static [KindSpec]) {
         match self {
             Family::Partition => ("partition", partition::KINDS),
             Family::Pause => ("pause", pause::KINDS),
@@ -169,7 +170,7 @@ impl Family {
         }
     }
 
-    /// Whether the simulator has none of its faults.
+    /// Returns whether the simulator supports none of its faults.
     pub fn needs_real_nodes(self) -> bool {
         matches!(self, Family::Application | Family::Resource | Family::Restart)
     }
@@ -182,7 +183,7 @@ impl fmt::Display for Family {
 }
 
 impl<On: Stage> Fault<On> {
-    /// Which variant it is.
+    /// Returns the fault's family.
     pub fn family(&self) -> Family {
         match self {
             Fault::Partition(_) => Family::Partition,
@@ -199,15 +200,15 @@ impl<On: Stage> Fault<On> {
         }
     }
 
-    /// Whether it sets a failpoint.
+    /// Returns whether it sets a failpoint.
     pub fn is_failpoint(&self) -> bool {
         matches!(self, Fault::Application { command, .. } if command.is_failpoint())
     }
 
-    /// The same fault of another target.
+    /// Maps the fault's target.
     ///
     /// # Errors
-    /// A partition has links in place of a target.
+    /// Returns the cut of a partition, which has links instead of a target.
     pub fn aimed<To: Stage>(self, aim: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
         Ok(match self {
             Fault::Partition(cut) => return Err(cut),
@@ -224,7 +225,7 @@ impl<On: Stage> Fault<On> {
         })
     }
 
-    /// The target; `None` for a partition.
+    /// Returns the target; `None` for a partition.
     fn aim(&self) -> Option<&On> {
         match self {
             Fault::Partition(_) => None,
@@ -243,12 +244,12 @@ impl<On: Stage> Fault<On> {
 }
 
 impl Fault {
-    /// A partition of this shape.
+    /// Creates a partition of this shape.
     pub fn partition(shape: PartitionShape) -> Fault {
         Fault::Partition(PlannedCut { shape })
     }
 
-    /// The target; `None` for a partition of a shape without one.
+    /// Returns the target; `None` for a partition whose shape has none.
     pub fn target(&self) -> Option<&Target> {
         match self {
             Fault::Partition(cut) => cut.shape.target(),
@@ -256,12 +257,12 @@ impl Fault {
         }
     }
 
-    /// The same fault with another target, if it has one.
+    /// Replaces the target, if the fault has one.
     pub fn aimed_at(self, target: Target) -> Fault {
         self.aimed(|_| target.clone()).unwrap_or_else(|cut| Fault::partition(cut.shape.aimed_at(target)))
     }
 
-    /// Which field of it nothing can carry out, and what would be right. Such a fault is refused before a run, and not when its time comes.
+    /// Returns a message if a field is out of range, so that the fault can be rejected before the run.
     pub fn out_of_range(&self) -> Option<String> {
         let own = match self {
             Fault::Partition(cut) => cut.shape.out_of_range(),
@@ -271,8 +272,8 @@ impl Fault {
             Fault::Resource { fault, .. } => fault.out_of_range(),
             _ => None,
         };
-        let is_nobody = self.target().is_some_and(Target::selects_no_node);
-        own.or_else(|| is_nobody.then(|| "target: it selects no node".to_owned()))
+        let is_empty = self.target().is_some_and(Target::selects_no_node);
+        own.or_else(|| is_empty.then(|| "target: it selects no node".to_owned()))
     }
 }
 
@@ -282,7 +283,7 @@ fn not_in<N: PartialOrd + fmt::Display>(field: &str, number: N, range: RangeIncl
 }
 
 impl Fault<Nodes> {
-    /// The nodes on which it has to be applied and undone, in order, each once. Of a link that is the receiver.
+    /// Returns the sorted, distinct nodes on which the fault is applied. For a link, that is the receiver.
     pub fn nodes(&self) -> Vec<&str> {
         let mut nodes: Vec<&str> = match self {
             Fault::Partition(cut) => cut.links.iter().map(|link| link.to.as_str()).collect(),
@@ -293,7 +294,7 @@ impl Fault<Nodes> {
         nodes
     }
 
-    /// Whether its nodes have no process while it lasts.
+    /// Returns whether its nodes have no process while it is active.
     pub(crate) fn holds_down(&self) -> bool {
         matches!(
             self,
@@ -301,7 +302,7 @@ impl Fault<Nodes> {
         )
     }
 
-    /// The nodes whose data goes wrong by it, or is lost, in order: a disk is corrupted, or a node restarts on other data.
+    /// Returns the nodes whose data it corrupts or replaces, sorted.
     pub fn corrupted_nodes(&self) -> Vec<&str> {
         match self {
             Fault::Disk { fault, .. } if fault.is_corruption() => self.nodes(),
@@ -311,7 +312,7 @@ impl Fault<Nodes> {
     }
 }
 
-/// One line for people: `partition n1 | n2 n3`, `pause n2`, `kill n1 n3`, `clock n2 (frozen)`.
+/// A one-line description: `partition n1 | n2 n3`, `pause n2`, `kill n1 n3`, `clock n2 (frozen)`.
 impl fmt::Display for Fault<Nodes> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Fault::Partition(cut) = self {
@@ -326,7 +327,7 @@ impl fmt::Display for Fault<Nodes> {
             Fault::Disk { fault, .. } => fault,
             Fault::Application { command, .. } => command,
             Fault::Membership { change, .. } => change,
-            // The default goes without saying.
+            // Omit the default.
             Fault::PowerCut { loss, .. } if *loss != PowerLoss::default() => loss,
             Fault::Resource { fault, .. } => fault,
             Fault::Restart { data, .. } => data,
@@ -336,7 +337,7 @@ impl fmt::Display for Fault<Nodes> {
     }
 }
 
-/// The fault that resolves to just this, whoever leads: what a replay and a shrunk schedule are made of.
+/// Returns a planned fault that always resolves to this one. Used for replays and shrunk schedules.
 impl From<Fault<Nodes>> for Fault {
     fn from(applied: Fault<Nodes>) -> Fault {
         applied.aimed(Target::Named).unwrap_or_else(|cut| {

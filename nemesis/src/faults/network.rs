@@ -1,25 +1,22 @@
-//! Messages lost, duplicated, late or reordered, on the links between the fault's nodes and all others, in both directions.
-//! Client links stay.
+//! Network faults on the links between the target nodes and all other nodes, in both directions. Client links are not affected.
 //!
-//! Each receiver does it to what arrives ([`super::links`]):
+//! Each receiver applies rules to incoming packets ([`super::links`]):
 //!
-//! - *lost*: dropped by chance (`-m statistic`) in the table `filter`;
-//! - *duplicated*: by chance, a copy is sent to the receiver by itself (`-j TEE`), in the table `mangle`; copies come in by `lo`
-//!   and are not duplicated again;
-//! - *late* and *reordered*: handed to a queue (`-j NFQUEUE`), in the table `mangle`, from where a process in the receiver's
-//!   network takes them and lets them go on later ([`crate::hold_packets`]): all of them, or, where none is late, by chance those
-//!   that the others overtake. netem would do it as well, and is not in every kernel; this is, and hits single links.
-//! - *corrupted*: by chance handed to another queue of the same process, which flips a bit;
-//! - *narrow*: handed to the first queue, which lets so many bits on in a second; per receiver, for all its links with the fault
-//!   together;
-//! - *reset*: by chance answered with a reset of their TCP connection (`-j REJECT`), in `filter`.
+//! - *Loss*: random drops (`-m statistic`) in the `filter` table.
+//! - *Duplication*: the receiver sends itself a copy (`-j TEE`) in `mangle`. Copies arrive through `lo` and are not duplicated
+//!   again.
+//! - *Delay* and *reordering*: packets go to a queue (`-j NFQUEUE`) in `mangle`, and a process in the receiver's network releases
+//!   them later ([`crate::hold_packets`]). With a delay, all packets are queued; otherwise only those to be overtaken. Unlike
+//!   netem, this is available in every kernel and can target single links.
+//! - *Corruption*: random packets go to a second queue of that process, which flips a bit.
+//! - *Bandwidth*: the first queue limits the rate, per receiver, over all its affected links.
+//! - *Resets*: random packets are answered with a TCP reset (`-j REJECT`) in `filter`.
 //!
-//! `mangle` comes before `filter`, and what leaves a queue goes on to `filter`: so packets that were late are still cut off by a partition. Of
-//! two faults that make the same link late only the first one's queue gets the packets; the other one's rules count none.
+//! Packets traverse `filter` after `mangle`, so a partition also drops delayed packets. If two faults delay the same link, only
+//! the first one's queue gets the packets.
 //!
-//! The process lives as long as a file on the host, its commands; so undoing takes the rules away, removes the file, and waits
-//! until the kernel has no such queue any more. Should it die, `--queue-bypass` lets packets through as if there were no rule;
-//! what it held then is lost, once.
+//! The process runs as long as its command file exists. Undo removes the rules and the file, and waits until the queue is gone.
+//! If the process dies, the packets that it held are lost, and `--queue-bypass` lets later ones through.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -29,45 +26,45 @@ use labrys_seed::Rng;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
-use super::chain::{MANGLE, Wanted};
-use super::injector::{Done, Node, Problem};
+use super::chain::{MANGLE, RuleSpec};
+use super::injector::{Node, StepError, StepResult};
 use super::{CLIENTS, Fault, not_in};
 use crate::engine::Engine;
 use crate::files::{read, remove, start_process};
 use crate::host::NETWORK_FILES;
-use crate::kinds::{Aim, Row};
+use crate::kinds::{KindSpec, TargetChooser};
 use crate::packets::PacketCommand;
 use crate::protocol::ActiveFault;
 
-/// What happens to messages on their way. Probabilities in thousandths.
+/// The parameters of a network fault. Probabilities are in permille.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct LinkFault {
-    /// Lost.
+    /// Probability that a packet is dropped.
     pub loss_permille: u16,
-    /// Delivered twice.
+    /// Probability that a packet is delivered twice.
     pub duplicate_permille: u16,
-    /// Held back until others have overtaken it.
+    /// Probability that a packet is held back until later ones have overtaken it.
     pub reorder_permille: u16,
-    /// Later by so much, and by a random time up to as much again.
+    /// Base delay. A random jitter of up to the same amount is added.
     pub delay_ms: u64,
-    /// The delay grows from nothing to `delay_ms` within this time, in milliseconds, and is the same for all messages of a moment. So they stay
-    /// in order, and a node is never without messages, however old they are. 0: the delay is there at once.
+    /// Ramp-up time of the delay. If nonzero, the delay grows from 0 to `delay_ms` without jitter, so packets stay in order and
+    /// keep arriving, however stale.
     pub growth_ms: u64,
-    /// Delivered with a bit flipped, under the checksum of what it was: the receiver's kernel sees that and drops it.
+    /// Probability that a bit is flipped. The checksum is unchanged, so the receiver's kernel drops the packet.
     pub corrupt_permille: u16,
-    /// Answered with a reset of their connection, instead of being delivered. What is not TCP stays.
+    /// Probability that a TCP packet is answered with a reset instead of being delivered.
     pub reset_permille: u16,
-    /// So many thousand bits arrive at a node in a second, over all its links with the fault together; 0 is without end. What
-    /// would wait for more than [`MOST_BACKLOG_MS`](crate::MOST_BACKLOG_MS) is lost, as in a router.
+    /// Bandwidth limit of each receiver over all its affected links, in kbit/s; 0 for none. Packets that would queue for more
+    /// than [`MOST_BACKLOG_MS`](crate::MOST_BACKLOG_MS) are dropped, as in a router.
     pub bandwidth_kbit: u64,
 }
 
-/// Ten minutes: for a network, or a disk, that is for ever.
-pub(super) const LONGEST_DELAY_MS: u64 = 600_000;
+/// Ten minutes, which is effectively infinite for a network or a disk.
+pub(super) const MAX_DELAY_MS: u64 = 600_000;
 
 impl LinkFault {
-    /// Whether packets must wait, or be changed, for it.
+    /// Returns whether packets must be queued.
     pub fn holds_packets(&self) -> bool {
         self.delay_ms > 0 || self.reorder_permille > 0 || self.bandwidth_kbit > 0
     }
@@ -86,7 +83,7 @@ impl LinkFault {
         let problems =
             permilles.into_iter().filter_map(|(field, permille)| not_in(field, permille, 0..=1_000));
         let times = [("delay-ms", self.delay_ms), ("growth-ms", self.growth_ms)];
-        let of_times = times.into_iter().filter_map(|(field, ms)| not_in(field, ms, 0..=LONGEST_DELAY_MS));
+        let of_times = times.into_iter().filter_map(|(field, ms)| not_in(field, ms, 0..=MAX_DELAY_MS));
         problems.chain(of_times).next()
     }
 }
@@ -110,31 +107,31 @@ impl fmt::Display for LinkFault {
     }
 }
 
-pub(super) const KINDS: &[Row] = &[
-    Row::new("network", "messages are late, lost, duplicated or reordered", any_network),
-    Row::new("network-loss", "1 to 30 % of messages are lost", |rng, aim| {
+pub(super) const KINDS: &[KindSpec] = &[
+    KindSpec::new("network", "messages are late, lost, duplicated or reordered", any_network),
+    KindSpec::new("network-loss", "1 to 30 % of messages are lost", |rng, aim| {
         let loss_permille = rng.random_range(10..=300);
         network(LinkFault { loss_permille, ..LinkFault::default() }, rng, aim)
     }),
-    Row::new("network-delay", "messages are 5 to 500 ms late", |rng, aim| {
-        // Half of them are so short that most clusters keep their leader.
+    KindSpec::new("network-delay", "messages are 5 to 500 ms late", |rng, aim| {
+        // Half of the delays are short enough for most clusters to keep their leader.
         let range_ms = if rng.random() { 5..=50 } else { 50..=500 };
         let delay_ms = rng.random_range(range_ms);
         network(LinkFault { delay_ms, ..LinkFault::default() }, rng, aim)
     }),
-    Row::new("network-duplicate", "1 to 30 % of messages arrive twice", |rng, aim| {
+    KindSpec::new("network-duplicate", "1 to 30 % of messages arrive twice", |rng, aim| {
         let duplicate_permille = rng.random_range(10..=300);
         network(LinkFault { duplicate_permille, ..LinkFault::default() }, rng, aim)
     }),
-    Row::new("network-reorder", "1 to 50 % of messages arrive after later ones", |rng, aim| {
+    KindSpec::new("network-reorder", "1 to 50 % of messages arrive after later ones", |rng, aim| {
         let reorder_permille = rng.random_range(10..=500);
         network(LinkFault { reorder_permille, ..LinkFault::default() }, rng, aim)
     }),
-    Row::new("network-corrupt", "1 to 30 % of packets have a flipped bit", |rng, aim| {
+    KindSpec::new("network-corrupt", "1 to 30 % of packets have a flipped bit", |rng, aim| {
         let corrupt_permille = rng.random_range(10..=300);
         network(LinkFault { corrupt_permille, ..LinkFault::default() }, rng, aim)
     }),
-    Row::new(
+    KindSpec::new(
         "network-reset",
         "0.2 to 5 % of packets are answered with a reset of their connection",
         |rng, aim| {
@@ -142,16 +139,16 @@ pub(super) const KINDS: &[Row] = &[
             network(LinkFault { reset_permille, ..LinkFault::default() }, rng, aim)
         },
     ),
-    Row::new("network-bandwidth", "64 to 2,048 kbit/s to each node", |rng, aim| {
+    KindSpec::new("network-bandwidth", "64 to 2,048 kbit/s to each node", |rng, aim| {
         let bandwidth_kbit = rng.random_range(64..=2_048);
         network(LinkFault { bandwidth_kbit, ..LinkFault::default() }, rng, aim)
     }),
 ];
 
-fn any_network(rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
+fn any_network(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
     let target = aim.any(rng)?;
     let mut fault = LinkFault::default();
-    // At least one of them; each of the others in one case of four.
+    // One effect is certain, and each of the others has probability 1/4.
     let first = rng.random_range(0..4);
     let mut has = |position: u32| position == first || rng.random_range(0..4) == 0;
     let kinds = [has(0), has(1), has(2), has(3)];
@@ -170,21 +167,21 @@ fn any_network(rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
     (aim.nodes > 1).then_some(Fault::Network { target, fault })
 }
 
-/// A single node has no messages of peers.
-fn network(fault: LinkFault, rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
+/// Returns `None` for a single node, which has no peers.
+fn network(fault: LinkFault, rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
     let target = aim.any(rng)?;
     (aim.nodes > 1).then_some(Fault::Network { target, fault })
 }
 
-/// The nodes that receive over one of the links: all of them, if any node has the fault.
+/// Returns the receivers of the affected links: all nodes, if the fault has a target.
 pub(super) fn receivers<'a>(engine: &'a Engine, fault: &ActiveFault) -> Vec<&'a str> {
     let has_target = fault.resolved.nodes().iter().any(|node| engine.hosts.contains_key(*node));
     let names = engine.hosts.keys().map(String::as_str);
     names.filter(|name| has_target && *name != CLIENTS).collect()
 }
 
-/// The rules of a receiver, for the nodes whose messages to it have the fault.
-pub(super) fn rules(node: &Node<'_>, fault: LinkFault) -> Vec<Wanted> {
+/// Returns a receiver's rules for all affected senders.
+pub(super) fn rules(node: &Node<'_>, fault: LinkFault) -> Vec<RuleSpec> {
     let targets = node.fault.resolved.nodes();
     let is_affected = |name: &str| targets.contains(&node.name) || targets.contains(&name);
     let senders = node.engine.hosts.iter().filter(|(name, _)| *name != CLIENTS && *name != node.name);
@@ -192,29 +189,29 @@ pub(super) fn rules(node: &Node<'_>, fault: LinkFault) -> Vec<Wanted> {
     senders.flat_map(|source| rules_for(node, fault, source)).collect()
 }
 
-fn rules_for(node: &Node<'_>, fault: LinkFault, source: IpAddr) -> Vec<Wanted> {
-    let lost = Wanted { matches: by_chance(fault.loss_permille), ..Wanted::drop(source) };
-    let reset = Wanted {
-        // A reset is not answered by another one.
-        matches: format!(" -p tcp -m tcp ! --tcp-flags RST RST{}", by_chance(fault.reset_permille)),
+fn rules_for(node: &Node<'_>, fault: LinkFault, source: IpAddr) -> Vec<RuleSpec> {
+    let lost = RuleSpec { matches: with_probability(fault.loss_permille), ..RuleSpec::drop(source) };
+    let reset = RuleSpec {
+        // Do not answer a reset with a reset.
+        matches: format!(" -p tcp -m tcp ! --tcp-flags RST RST{}", with_probability(fault.reset_permille)),
         target: "REJECT",
         options: " --reject-with tcp-reset".to_owned(),
-        ..Wanted::drop(source)
+        ..RuleSpec::drop(source)
     };
-    let duplicated = Wanted {
+    let duplicated = RuleSpec {
         table: MANGLE,
-        matches: format!(" ! -i lo{}", by_chance(fault.duplicate_permille)),
+        matches: format!(" ! -i lo{}", with_probability(fault.duplicate_permille)),
         target: "TEE",
         options: format!(" --gateway {}", node.host.address()),
-        ..Wanted::drop(source)
+        ..RuleSpec::drop(source)
     };
     let queued = |number: u16, matches: String| {
         let options = format!(" --queue-num {number} --queue-bypass");
-        Wanted { table: MANGLE, matches, target: "NFQUEUE", options, ..Wanted::drop(source) }
+        RuleSpec { table: MANGLE, matches, target: "NFQUEUE", options, ..RuleSpec::drop(source) }
     };
-    let all_wait = fault.delay_ms > 0 || fault.bandwidth_kbit > 0;
-    let reordered = if all_wait { String::new() } else { by_chance(fault.reorder_permille) };
-    let corrupted = by_chance(fault.corrupt_permille);
+    let queues_all = fault.delay_ms > 0 || fault.bandwidth_kbit > 0;
+    let reordered = if queues_all { String::new() } else { with_probability(fault.reorder_permille) };
+    let corrupted = with_probability(fault.corrupt_permille);
     let wanted = [
         (fault.loss_permille > 0, lost),
         (fault.reset_permille > 0, reset),
@@ -225,23 +222,23 @@ fn rules_for(node: &Node<'_>, fault: LinkFault, source: IpAddr) -> Vec<Wanted> {
     wanted.into_iter().filter_map(|(is_wanted, wanted)| is_wanted.then_some(wanted)).collect()
 }
 
-fn by_chance(permille: u16) -> String {
+fn with_probability(permille: u16) -> String {
     format!(" -m statistic --mode random --probability {:.3}", f64::from(permille.min(1000)) / 1000.0)
 }
 
-/// A queue of this fault alone. Each node has queues of its own.
+/// Returns the fault's queue number. Queue numbers are per network namespace.
 fn queue_number(node: &Node<'_>) -> u16 {
-    // Never 0, which is what rules of others use by default.
+    // Avoid 0, the default queue of other programs.
     u16::try_from(node.fault_id() % 30_000).unwrap_or(0) + 1_000
 }
 
-/// Another one, of packets that are to be corrupted.
+/// Returns the number of the queue for packets to corrupt.
 pub(super) fn corrupt_queue_number(node: &Node<'_>) -> u16 {
     queue_number(node) + 30_000
 }
 
-/// The fault, if a process must take packets for it.
-fn held(node: &Node<'_>) -> Option<LinkFault> {
+/// Returns the fault's parameters if it needs the packet process.
+fn queued_fault(node: &Node<'_>) -> Option<LinkFault> {
     match node.fault.resolved {
         Fault::Network { fault, .. } => {
             Some(fault).filter(|fault| fault.holds_packets() || fault.corrupt_permille > 0)
@@ -250,26 +247,23 @@ fn held(node: &Node<'_>) -> Option<LinkFault> {
     }
 }
 
-fn command_file(node: &Node<'_>) -> Result<PathBuf, Problem> {
-    let unknown =
-        "packets cannot be delayed here: it is not known in which directory the node keeps its files";
+fn command_file(node: &Node<'_>) -> Result<PathBuf, StepError> {
+    let unknown = "packets cannot be delayed here: the node's directory is unknown";
     let daemon = node.engine.daemons.get(node.name).ok_or(unknown)?;
     Ok(daemon.directory.join(format!("packets-{}-{}.json", node.engine.run_tag, node.fault_id())))
 }
 
-/// Whether the process can be started that holds packets, if that is needed.
-pub(super) fn check_holder(node: &Node<'_>) -> Done {
-    if held(node).is_some() && node.engine.programs.packets.is_empty() {
-        return Err(
-            "packets cannot be delayed here: this nemesis has no command to start the process that holds them".into()
-        );
+/// Checks that the packet process can be started, if it is needed.
+pub(super) fn check_packet_program(node: &Node<'_>) -> StepResult {
+    if queued_fault(node).is_some() && node.engine.programs.packets.is_empty() {
+        return Err("packets cannot be delayed here: no packet program is configured".into());
     }
-    if held(node).is_some() { command_file(node).map(drop) } else { Ok(()) }
+    if queued_fault(node).is_some() { command_file(node).map(drop) } else { Ok(()) }
 }
 
-/// Starts the process that holds packets, unless there is one or none is needed, and waits until it has its queue.
-pub(super) fn start_holder(node: &Node<'_>) -> Done {
-    let Some(fault) = held(node) else { return Ok(()) };
+/// Starts the packet process if it is needed and not running, and waits until it has bound its queue.
+pub(super) fn start_packet_process(node: &Node<'_>) -> StepResult {
+    let Some(fault) = queued_fault(node) else { return Ok(()) };
     if has_queue(node)? {
         return Ok(());
     }
@@ -285,37 +279,37 @@ pub(super) fn start_holder(node: &Node<'_>) -> Done {
     let file = command_file(node)?;
     node.host.write_file(&file, &serde_json::to_vec(&command)?)?;
     let log = start_process(node.host, &node.engine.programs.packets, &file)?;
-    let begun = node.engine.patience.wait_for(|| Ok::<_, Problem>(has_queue(node)?.then_some(())))?;
-    let late = || format!("the process that holds packets has not begun; see {} on the node", log.display());
-    Ok(begun.ok_or_else(late)?)
+    let started = node.engine.patience.wait_for(|| Ok::<_, StepError>(has_queue(node)?.then_some(())))?;
+    let timed_out = || format!("the packet process did not start; see {} on the node", log.display());
+    Ok(started.ok_or_else(timed_out)?)
 }
 
-pub(super) fn end_holder(node: &Node<'_>) -> Done {
-    if held(node).is_some() {
+pub(super) fn stop_packet_process(node: &Node<'_>) -> StepResult {
+    if queued_fault(node).is_some() {
         remove(node.host, &command_file(node)?)?;
     }
     Ok(())
 }
 
-/// Sees that a process takes packets from the queue, if that is needed.
-pub(super) fn check_queue(node: &Node<'_>) -> Done {
-    if held(node).is_some() && !has_queue(node)? {
+/// Verifies that the queue is bound, if one is needed.
+pub(super) fn check_queue(node: &Node<'_>) -> StepResult {
+    if queued_fault(node).is_some() && !has_queue(node)? {
         return Err("no process takes packets from the queue".into());
     }
     Ok(())
 }
 
-pub(super) fn wait_for_the_end_of_the_queue(node: &Node<'_>) -> Done {
-    let gone = node.engine.patience.wait_for(|| Ok::<_, Problem>((!has_queue(node)?).then_some(())))?;
-    Ok(gone.ok_or("the queue is still there")?)
+pub(super) fn wait_for_queue_release(node: &Node<'_>) -> StepResult {
+    let gone = node.engine.patience.wait_for(|| Ok::<_, StepError>((!has_queue(node)?).then_some(())))?;
+    Ok(gone.ok_or("the packet queue is still bound")?)
 }
 
-/// Whether somebody takes packets from the fault's queues, which are one process's: the kernel lists the queues of a network.
-pub(super) fn has_queue(node: &Node<'_>) -> Result<bool, Problem> {
-    if held(node).is_none() {
+/// Returns whether a process has bound one of the fault's queues.
+pub(super) fn has_queue(node: &Node<'_>) -> Result<bool, StepError> {
+    if queued_fault(node).is_none() {
         return Ok(false);
     }
-    // Without the file the kernel has no queue yet: where it is a module, the first one to be opened loads it.
+    // The file is missing until the first queue loads the kernel module.
     let queues = read(node.host, &Path::new(NETWORK_FILES).join("netfilter/nfnetlink_queue"))?;
     let queues = String::from_utf8(queues.unwrap_or_default())?;
     let numbers = [queue_number(node), corrupt_queue_number(node)].map(|number| number.to_string());

@@ -1,11 +1,10 @@
-//! Partitions: the receiver drops what comes from the sender's address ([`super::links`]).
+//! Partitions: the receiver drops packets from the sender's address ([`super::links`]).
 //!
-//! Clients have an address of their own, and are a host called [`CLIENTS`] where the testbed can cut their links: what they send
-//! is dropped on the nodes, what is sent to their address on that host, where others may have addresses, too.
+//! Where the testbed can cut client links, the clients are a host called [`CLIENTS`]. Their requests are dropped on the nodes.
+//! Replies are dropped on that host by destination address, because the host has other addresses too.
 //!
-//! Of a node with the fault `inbound-data` only packets with content are dropped: TCP segments beyond the head with its usual
-//! options, but for those that open a connection. What that node sends is still acknowledged, and so arrives; what is sent to it
-//! does not.
+//! An `inbound-data` partition drops only TCP segments with a payload, except SYNs. The node's own data is still acknowledged and
+//! delivered, but it receives none.
 
 use std::net::IpAddr;
 
@@ -14,61 +13,60 @@ use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};
 
 use super::Fault;
-use super::chain::Wanted;
-use super::injector::{Node, Problem};
+use super::chain::RuleSpec;
+use super::injector::{Node, StepError};
 use crate::host::Host;
-use crate::kinds::{Aim, Row};
+use crate::kinds::{KindSpec, TargetChooser};
 use crate::sequences::{flapping, swizzle};
 use crate::target::Target;
 
-/// How the nodes are cut off from each other.
+/// The topology of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PartitionShape {
-    /// Two random halves (of 5: 2 and 3) that do not receive from each other.
+    /// Two random halves (2 and 3 of 5 nodes) are disconnected.
     Halves,
-    /// One random node is alone.
+    /// One random node is isolated.
     One,
-    /// A random minority (of more than one node where the cluster allows it) is apart from the rest.
+    /// A random minority, of several nodes if possible, is disconnected from the rest.
     MajorityMinority,
-    /// The leader is alone; one random node if nobody is known to lead.
+    /// The leader is isolated, or a random node if no leader is known.
     Leader,
-    /// Two halves, and one node that is connected with both.
+    /// Two halves, and one node that is connected to both.
     Bridge,
-    /// Every node receives from a majority, no two nodes from the same one.
+    /// Every node receives from a majority, and no two nodes from the same one.
     MajoritiesRing,
-    /// Packets from one random side to the other are lost, those in the other direction arrive.
+    /// Packets from one random side to the other are dropped; the reverse direction works.
     OneWay,
-    /// A random third at most, as a byzantine fault-tolerant system tolerates it: less than a third, at least one node.
+    /// Fewer than a third of the nodes, but at least one, are disconnected. A Byzantine fault-tolerant system tolerates this.
     MinorityThird,
-    /// The leader with as many random others as still make a minority; of fewer than five nodes, the leader alone.
+    /// The largest minority that includes the leader is disconnected. With fewer than five nodes, that is the leader alone.
     LeaderMinority,
-    /// The target nodes are cut off from the others, and connected with each other.
+    /// The target nodes are disconnected from the others, but not from each other.
     Apart(Target),
-    /// The target nodes receive nothing from the others, and can still send to them.
+    /// The target nodes can send to the others but receive nothing from them.
     Inbound(Target),
-    /// The others receive nothing from the target nodes, and can still send to them.
+    /// The target nodes can receive from the others but not send to them.
     Outbound(Target),
-    /// The target nodes receive no data from the others, but can send: packets with content are lost, the kernel's bare
-    /// acknowledgements pass. Over TCP that is what [`PartitionShape::Inbound`] is not for long: without acknowledgements a node
-    /// can soon send no more.
+    /// The target nodes receive no data, but bare TCP acknowledgements pass. Under [`PartitionShape::Inbound`], a node soon
+    /// cannot send either, for lack of acknowledgements.
     InboundData(Target),
-    /// Exactly these links, as of [`PartitionShape::InboundData`].
+    /// Exactly these links drop data, as in [`PartitionShape::InboundData`].
     DataLinks(Vec<Link>),
-    /// Clients' requests to the target nodes are lost; replies to requests of before arrive.
+    /// Client requests to the target nodes are dropped; replies to earlier requests arrive.
     ClientRequests(Target),
-    /// Replies of the target nodes to clients are lost; requests arrive, and take effect.
+    /// Replies from the target nodes to clients are dropped; requests arrive and take effect.
     ClientReplies(Target),
-    /// Clients and the target nodes receive nothing from each other.
+    /// Clients and the target nodes are disconnected.
     ClientLinks(Target),
     /// Exactly these links.
     Links(Vec<Link>),
 }
 
-/// In links, whoever runs the clients, all together. No node is called so.
+/// The name of all clients together as the endpoint of a link. No node may have it.
 pub const CLIENTS: &str = "clients";
 
-/// A directed link between two nodes, by name, or between a node and [`CLIENTS`]: what `from` sends to `to`.
+/// A directed link between two nodes, or between a node and [`CLIENTS`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Link {
     /// Sender.
@@ -77,27 +75,27 @@ pub struct Link {
     pub to: String,
 }
 
-/// A partition whose links are still to be chosen.
+/// A partition whose links have not been chosen yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PlannedCut {
-    /// Which links.
+    /// The topology.
     pub shape: PartitionShape,
 }
 
-/// A partition: links that drop everything.
+/// A resolved partition: the links that drop packets.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Cut {
-    /// For people: `n1 | n2 n3`.
+    /// A description, e.g. `n1 | n2 n3`.
     pub description: String,
-    /// In order.
+    /// The links, sorted.
     pub links: Vec<Link>,
-    /// Only packets with content are dropped: see [`PartitionShape::InboundData`].
+    /// Whether only packets with a payload are dropped; see [`PartitionShape::InboundData`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub content_only: bool,
 }
 
 impl PartitionShape {
-    /// The target, if it has one.
+    /// Returns the target, if the shape has one.
     pub fn target(&self) -> Option<&Target> {
         match self {
             PartitionShape::One => Some(&Target::One),
@@ -127,7 +125,7 @@ impl PartitionShape {
         }
     }
 
-    /// The links, where exactly these are meant.
+    /// Returns the links, if the shape lists them explicitly.
     pub fn links(&self) -> Option<&[Link]> {
         match self {
             PartitionShape::Links(links) | PartitionShape::DataLinks(links) => Some(links),
@@ -135,7 +133,7 @@ impl PartitionShape {
         }
     }
 
-    /// Whether it is about links between clients and nodes.
+    /// Returns whether it cuts links between clients and nodes.
     pub fn is_of_clients(&self) -> bool {
         match self {
             PartitionShape::ClientRequests(_)
@@ -154,64 +152,74 @@ impl PartitionShape {
     }
 }
 
-pub(super) const KINDS: &[Row] = &[
-    Row::new("partition", "links between nodes are cut, in every shape", any_partition),
-    Row::new("partition-halves", "two random halves", |_, aim| cut(PartitionShape::Halves, aim)),
-    Row::new("partition-bridge", "two halves that share one node", |_, aim| cut(PartitionShape::Bridge, aim)),
-    Row::new("partition-ring", "every node sees a majority, no two the same one", |_, aim| {
+pub(super) const KINDS: &[KindSpec] = &[
+    KindSpec::new("partition", "links between nodes are cut, in every shape", any_partition),
+    KindSpec::new("partition-halves", "two random halves", |_, aim| cut(PartitionShape::Halves, aim)),
+    KindSpec::new("partition-bridge", "two halves that share one node", |_, aim| {
+        cut(PartitionShape::Bridge, aim)
+    }),
+    KindSpec::new("partition-ring", "every node sees a majority, no two the same one", |_, aim| {
         cut(PartitionShape::MajoritiesRing, aim)
     }),
-    Row::new("partition-one-way", "one random side receives nothing from the other", |_, aim| {
+    KindSpec::new("partition-one-way", "one random side receives nothing from the other", |_, aim| {
         cut(PartitionShape::OneWay, aim)
     }),
-    Row::new("partition-minority-third", "less than a third of the nodes apart from the others", |_, aim| {
-        cut(PartitionShape::MinorityThird, aim)
-    }),
-    Row::new("partition-leader-minority", "the leader with a minority apart from the majority", |_, aim| {
-        cut(PartitionShape::LeaderMinority, aim)
-    }),
-    Row::new(
+    KindSpec::new(
+        "partition-minority-third",
+        "less than a third of the nodes apart from the others",
+        |_, aim| cut(PartitionShape::MinorityThird, aim),
+    ),
+    KindSpec::new(
+        "partition-leader-minority",
+        "the leader with a minority apart from the majority",
+        |_, aim| cut(PartitionShape::LeaderMinority, aim),
+    ),
+    KindSpec::new(
         "partition-inbound",
         "nodes receive nothing from the others, but can send to them",
         |rng, aim| cut(PartitionShape::Inbound(aim.any(rng)?), aim),
     )
-    .streaming("partition-deaf"),
-    Row::new("partition-inbound-data", "the same, but bare acknowledgements of TCP pass", |rng, aim| {
-        cut(PartitionShape::InboundData(aim.any(rng)?), aim)
-    })
-    .streaming("partition-muffled"),
-    Row::new("partition-outbound", "nodes receive from the others, but cannot send to them", |rng, aim| {
-        cut(PartitionShape::Outbound(aim.any(rng)?), aim)
-    })
-    .streaming("partition-mute"),
-    Row::new(
+    .with_stream("partition-deaf"),
+    KindSpec::new(
+        "partition-inbound-data",
+        "nodes receive no data, but TCP acknowledgements pass",
+        |rng, aim| cut(PartitionShape::InboundData(aim.any(rng)?), aim),
+    )
+    .with_stream("partition-muffled"),
+    KindSpec::new(
+        "partition-outbound",
+        "nodes receive from the others, but cannot send to them",
+        |rng, aim| cut(PartitionShape::Outbound(aim.any(rng)?), aim),
+    )
+    .with_stream("partition-mute"),
+    KindSpec::new(
         "partition-client-requests",
         "requests of clients to some nodes are lost (not with --testbed ssh)",
         |rng, aim| Some(Fault::partition(PartitionShape::ClientRequests(aim.any(rng)?))),
     ),
-    Row::new(
+    KindSpec::new(
         "partition-client-replies",
         "replies of nodes to clients are lost; the requests take effect (not with --testbed ssh)",
         |rng, aim| Some(Fault::partition(PartitionShape::ClientReplies(aim.any(rng)?))),
     ),
-    Row::new(
+    KindSpec::new(
         "partition-client-links",
         "clients and some nodes receive nothing from each other (not with --testbed ssh)",
         |rng, aim| Some(Fault::partition(PartitionShape::ClientLinks(aim.any(rng)?))),
     ),
-    Row::sequence(
+    KindSpec::sequence(
         "partition-swizzle",
-        "a random set of nodes cut off one by one, and let back in another order",
+        "random nodes are isolated one by one, and reconnected in another order",
         swizzle,
     ),
-    Row::sequence(
+    KindSpec::sequence(
         "partition-flapping",
-        "some nodes cut off and let back again and again, for 50 to 400 ms each",
+        "some nodes are repeatedly isolated and reconnected, for 50 to 400 ms each",
         flapping,
     ),
 ];
 
-/// Every shape that cuts something in a cluster of this size without standing in for another one.
+/// Returns the shapes that are distinct and non-empty for a cluster of this size.
 fn shapes(nodes: usize) -> &'static [PartitionShape] {
     use PartitionShape::{Bridge, Halves, Leader, MajoritiesRing, MajorityMinority, One, OneWay};
     match nodes {
@@ -221,10 +229,10 @@ fn shapes(nodes: usize) -> &'static [PartitionShape] {
     }
 }
 
-fn any_partition(rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
+fn any_partition(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
     let shape = match aim.target {
         None => shapes(aim.nodes).choose(rng)?.clone(),
-        // These draw less than the general one: their seeds have always had these faults.
+        // These shapes draw fewer random numbers than `Apart`; changing them would change the faults of existing seeds.
         Some(Target::One) => PartitionShape::One,
         Some(Target::Minority) => PartitionShape::MajorityMinority,
         Some(Target::Leader) => PartitionShape::Leader,
@@ -233,46 +241,47 @@ fn any_partition(rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
     cut(shape, aim)
 }
 
-/// A single node has no links to others.
-fn cut(shape: PartitionShape, aim: &Aim<'_>) -> Option<Fault> {
+/// Returns `None` for a single node, which has no links.
+fn cut(shape: PartitionShape, aim: &TargetChooser<'_>) -> Option<Fault> {
     (aim.nodes > 1).then_some(Fault::partition(shape))
 }
 
-pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<Wanted>, Problem> {
+pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<RuleSpec>, StepError> {
     let mut rules = Vec::new();
     for link in cut.links.iter().filter(|link| link.to == node.name) {
-        let unknown = || format!("unknown node {} to be cut off from", link.from);
+        let unknown = || format!("unknown sender {}", link.from);
         let sender = node.engine.hosts.get(&link.from).ok_or_else(unknown)?;
         rules.extend(dropped(node.host, sender.address(), cut.content_only));
     }
     Ok(rules)
 }
 
-/// The heads of IP and TCP with a time stamp, which is all that there is of a bare acknowledgement.
-const IPV4_HEADS_BYTES: u16 = 20 + 32;
-const IPV6_HEADS_BYTES: u16 = 40 + 32;
+/// Size of a bare acknowledgement: the IP header and a TCP header with timestamps.
+const IPV4_HEADER_BYTES: u16 = 20 + 32;
+const IPV6_HEADER_BYTES: u16 = 40 + 32;
 
-/// Packets of TCP that open no connection and have so many bytes beyond the heads (first to last): what is said, and not the acknowledgements of it.
+/// The TCP packets that count as data: an extra match, and an inclusive range of bytes beyond the headers.
 ///
-/// While anything is missing, every acknowledgement is a selective one (option 5; RFC 2018), which is longer by 4 bytes and 8 more for each of
-/// one to three blocks. These must pass, too: without them a sender that has lost two packets never hears that the first one has arrived at last,
-/// and repeats it for ever. So may what says just 8 or 16 bytes at such a moment, which is less than any message between our nodes.
-const CONTENT: [(&str, u16, u16); 4] =
-    [(" ! --tcp-option 5", 1, LONGEST), ("", 13, 19), ("", 21, 27), ("", 29, LONGEST)];
-const LONGEST: u16 = u16::MAX;
+/// After a loss, acknowledgements are selective (option 5; RFC 2018), which adds 4 bytes plus 8 for each of one to three blocks.
+/// They must pass: otherwise a sender that has lost two packets never learns that the first one has arrived, and retransmits it
+/// forever. A payload of exactly 8 or 16 bytes can therefore slip through at such a moment, but that is smaller than any message
+/// between our nodes.
+const PAYLOAD_RANGES: [(&str, u16, u16); 4] =
+    [(" ! --tcp-option 5", 1, MAX_LENGTH), ("", 13, 19), ("", 21, 27), ("", 29, MAX_LENGTH)];
+const MAX_LENGTH: u16 = u16::MAX;
 
-/// What `receiver` is to drop of a sender.
-pub(super) fn dropped(receiver: &dyn Host, sender: IpAddr, content_only: bool) -> Vec<Wanted> {
+/// Returns the rules with which `receiver` drops packets from `sender`.
+pub(super) fn dropped(receiver: &dyn Host, sender: IpAddr, content_only: bool) -> Vec<RuleSpec> {
     let to = if receiver.name() == CLIENTS { format!(" -d {}", receiver.address()) } else { String::new() };
     if !content_only {
-        return vec![Wanted { matches: to, ..Wanted::drop(sender) }];
+        return vec![RuleSpec { matches: to, ..RuleSpec::drop(sender) }];
     }
-    let heads_bytes = if sender.is_ipv4() { IPV4_HEADS_BYTES } else { IPV6_HEADS_BYTES };
+    let header_bytes = if sender.is_ipv4() { IPV4_HEADER_BYTES } else { IPV6_HEADER_BYTES };
     let content = |(option, first, last): (&str, u16, u16)| {
-        let (first, last) = (heads_bytes.saturating_add(first), heads_bytes.saturating_add(last));
+        let (first, last) = (header_bytes.saturating_add(first), header_bytes.saturating_add(last));
         let matches =
             format!("{to} -p tcp -m tcp{option} ! --tcp-flags SYN SYN -m length --length {first}:{last}");
-        Wanted { matches, ..Wanted::drop(sender) }
+        RuleSpec { matches, ..RuleSpec::drop(sender) }
     };
-    CONTENT.into_iter().map(content).collect()
+    PAYLOAD_RANGES.into_iter().map(content).collect()
 }

@@ -1,29 +1,28 @@
-//! Pauses: the daemon is stopped with SIGSTOP, which it cannot catch, and continued with SIGCONT.
+//! Pauses: the node's processes are stopped with SIGSTOP and resumed with SIGCONT.
 //!
-//! A pause holds *processes*, not nodes: those that it was seen to stop. Hence, where faults overlap:
-//! - Two pauses of a process: it continues when the later one to end ends.
-//! - A paused process that is killed dies (SIGKILL works on stopped processes); the pause then ends on nothing.
-//! - A node that is started while a pause of its former process goes on *runs*: the pause was of that process. A later pause
-//!   of the new process does not wait for the older pause to end.
-//! - A process that another fault stops and continues to keep it from its processor is left alone by that for as long as a pause holds it.
-//! - A dead daemon cannot be paused: no effect on this node, and no error.
+//! A pause holds the daemon *process* that it stopped, not the node. For overlapping faults this means:
 //!
-//! A pause of which nothing is known but its intent (the nemesis died in between) is undone on whatever daemon the node has
-//! now, if it is stopped.
+//! - A process under two pauses resumes when both have ended.
+//! - SIGKILL works on a paused process. The pause then has nothing to resume.
+//! - A daemon that is restarted during a pause runs. A later pause of it is independent of the earlier one.
+//! - A CPU limiter does not resume a process while a pause holds it.
+//! - Pausing a dead daemon has no effect and is not an error.
+//!
+//! If only the intent of a pause was journalled, because the nemesis died, undo resumes the node's current daemon.
 
 use super::Fault;
-use super::injector::{Done, Injector, Node};
-use super::resource::tell_cpu_limiters;
+use super::injector::{Injector, Node, StepResult};
+use super::resource::notify_cpu_limiters;
 use crate::evidence::Effect;
 use crate::host::{HostError, ProcessIdentity, ProcessState, Signal};
-use crate::kinds::Row;
+use crate::kinds::KindSpec;
 use crate::sequences;
 
-pub(super) const KINDS: &[Row] = &[
-    Row::new("pause", "processes are stopped (SIGSTOP) and continued", |rng, aim| {
+pub(super) const KINDS: &[KindSpec] = &[
+    KindSpec::new("pause", "processes are stopped (SIGSTOP) and continued", |rng, aim| {
         Some(Fault::Pause { target: aim.any(rng)? })
     }),
-    Row::sequence(
+    KindSpec::sequence(
         "pause-partitioned",
         "the leader is stopped and cut off, and continues while it is still cut off",
         sequences::partitioned_pause,
@@ -33,46 +32,46 @@ pub(super) const KINDS: &[Row] = &[
 pub(super) struct Pause;
 
 impl Injector for Pause {
-    fn apply(&self, node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
         if let Some((process, _)) = node.living()? {
-            tell_cpu_limiters(node, process, true)?;
+            notify_cpu_limiters(node, process, true)?;
             node.signal(process, Signal::Stop)?;
         }
         Ok(())
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
+    fn verify(&self, node: &Node<'_>) -> StepResult {
         let Some(process) = node.host.daemon()? else {
-            node.saw(Effect::NoProcess);
+            node.record(Effect::NoProcess);
             return Ok(());
         };
         let state = node.settled(process, "has not stopped", |state| state != ProcessState::Running)?;
         node.verify_no_unknown_listener()?;
-        node.saw(match state {
+        node.record(match state {
             ProcessState::Stopped => Effect::ProcessStopped { process },
             _ => Effect::NoProcess,
         });
         Ok(())
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
+    fn undo(&self, node: &Node<'_>) -> StepResult {
         for process in held_by_this(node)? {
             if is_paused(node, process) {
-                node.saw(Effect::StillHeld);
+                node.record(Effect::StillHeld);
                 continue;
             }
-            // Also to a process that is not in state `T`: a stop may be pending.
+            // Even if it is not in state `T`: a stop may be pending.
             let found = node.host.process_state(process)?;
             if found != ProcessState::Gone {
                 node.signal(process, Signal::Continue)?;
             }
-            tell_cpu_limiters(node, process, false)?;
-            node.saw(Effect::PauseEnded { process, found });
+            notify_cpu_limiters(node, process, false)?;
+            node.record(Effect::PauseEnded { process, found });
         }
         Ok(())
     }
 
-    fn verify_undone(&self, node: &Node<'_>) -> Done {
+    fn verify_undone(&self, node: &Node<'_>) -> StepResult {
         for process in held_by_this(node)? {
             if !is_paused(node, process) {
                 node.settled(process, "is still stopped", |state| state != ProcessState::Stopped)?;
@@ -82,7 +81,7 @@ impl Injector for Pause {
     }
 }
 
-/// The processes on a node that this pause stopped, or may have if nothing was seen of it there.
+/// Returns the processes that this pause stopped, or may have stopped if it has no evidence.
 fn held_by_this(node: &Node<'_>) -> Result<Vec<ProcessIdentity>, HostError> {
     if node.earlier().any(|effect| matches!(effect, Effect::ProcessStopped { .. } | Effect::NoProcess)) {
         return Ok(node.earlier().filter_map(stopped).collect());
@@ -90,7 +89,7 @@ fn held_by_this(node: &Node<'_>) -> Result<Vec<ProcessIdentity>, HostError> {
     Ok(node.living()?.map(|(process, _)| process).into_iter().collect())
 }
 
-/// Whether a pause holds the process, other than the fault at hand.
+/// Returns whether another pause holds the process.
 pub(super) fn is_paused(node: &Node<'_>, process: ProcessIdentity) -> bool {
     node.effects_of_others().filter_map(stopped).any(|other| other == process)
 }

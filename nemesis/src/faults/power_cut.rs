@@ -1,14 +1,14 @@
-//! Loss of power: the daemon is sent SIGKILL, and its disk forgets what was not synced, but for what the fault says survives; it is
-//! started again, on what is left, when the fault ends.
+//! Power cuts: the daemon is killed, its disk drops unsynced data as [`PowerLoss`] specifies, and it is restarted when the fault
+//! ends.
 //!
-//! In this order, on each node by itself, if the disk is ours: the daemon says nothing any more after the disk has forgotten something. What it was waiting for
-//! in the kernel, a sync that had begun, is void and is let go of, so that it can die; and a disk without power does nothing until the
-//! fault ends. Nodes are without power as they are killed ([`super::kill`]): whoever ends last starts the daemon.
+//! With a FUSE disk, SIGKILL is sent first, so that the daemon cannot respond after data has been dropped. The cut then fails any
+//! sync in progress, which lets the daemon die, and the disk rejects all I/O until the fault ends. Overlaps work as for kills
+//! ([`super::kill`]): the last fault to end restarts the daemon.
 //!
-//! A real file system ends by itself the syncs that have begun, if it is given the time: so it sends the signal itself, which is noted before,
-//! and its power goes at once. What it has lost is known when the daemon is dead.
+//! ext4 would complete syncs in progress if given the time. Its disk process therefore sends the signal, which is announced
+//! beforehand, and cuts the power immediately. The loss is measured once the daemon is dead.
 //!
-//! A node whose daemon was dead already loses what its page cache still held, which is an effect if there was anything.
+//! A node whose daemon was already dead still loses its unsynced data. That counts as an effect if there was any.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,23 +16,23 @@ use std::fmt;
 use labrys_seed::Rng;
 use serde::{Deserialize, Serialize};
 
-use super::injector::{Done, Injector, Node, Problem};
+use super::injector::{Injector, Node, StepError, StepResult};
 use super::{Fault, disk};
-use crate::disk::{DiskAct, DiskAnswer, DiskKind, DiskOutcome};
+use crate::disk::{DiskAction, DiskAnswer, DiskKind, DiskOutcome};
 use crate::evidence::Effect;
 use crate::host::Signal;
-use crate::kinds::{Aim, Row};
+use crate::kinds::{KindSpec, TargetChooser};
 use crate::sequences;
 
-/// What a loss of power leaves of what was not synced.
+/// Which unsynced data a power cut loses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PowerLoss {
-    /// Nothing.
+    /// All of it.
     Everything,
-    /// Of each file the first changes, and the first sectors of the next one.
+    /// Each file keeps a prefix of its changes, and leading sectors of the next one.
     Torn,
-    /// Of each file any sectors, and zeros in place of the others: disks write in an order of their own.
+    /// Each file keeps a random subset of sectors, as if the disk had reordered writes. The rest reads as before, or as zeros.
     #[default]
     Reordered,
 }
@@ -47,57 +47,57 @@ impl fmt::Display for PowerLoss {
     }
 }
 
-pub(super) const KINDS: &[Row] = &[
-    Row::new("power-cut", "nodes lose power, and any part of what was not synced", |rng, aim| {
+pub(super) const KINDS: &[KindSpec] = &[
+    KindSpec::new("power-cut", "nodes lose power and a random part of their unsynced data", |rng, aim| {
         power_cut(PowerLoss::Reordered, rng, aim)
     }),
-    Row::new(
+    KindSpec::new(
         "power-cut-torn",
-        "nodes lose power; of what was not synced the beginning is left",
+        "nodes lose power; a prefix of their unsynced data survives",
         |rng, aim| power_cut(PowerLoss::Torn, rng, aim),
     ),
-    Row::new("power-cut-plain", "nodes lose power, and all that was not synced", |rng, aim| {
+    KindSpec::new("power-cut-plain", "nodes lose power and all unsynced data", |rng, aim| {
         power_cut(PowerLoss::Everything, rng, aim)
     }),
-    Row::sequence(
+    KindSpec::sequence(
         "power-cut-syncing",
         "all nodes lose power while syncs are slow",
         sequences::power_cut_in_syncs,
     ),
-    Row::sequence(
+    KindSpec::sequence(
         "power-cut-loop",
-        "a minority with slow syncs loses power again and again, while it catches up",
+        "a minority with slow syncs loses power repeatedly while it catches up",
         sequences::power_cut_loop,
     ),
-    Row::sequence(
+    KindSpec::sequence(
         "power-cut-staggered",
-        "a minority loses power, then all while some syncs are slow; the first ones are back first",
+        "a minority loses power, then all while some syncs are slow; the minority restarts first",
         sequences::staggered_power_cut,
     ),
 ];
 
-fn power_cut(loss: PowerLoss, rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
+fn power_cut(loss: PowerLoss, rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
     Some(Fault::PowerCut { target: aim.any(rng)?, loss })
 }
 
 pub(super) struct PowerCut;
 
-/// By then each of several real file systems knows that it is to lose power with the others. Orders come some milliseconds apart, and a cluster
-/// that one node is missing from has nothing more to lose.
-const TOGETHER_AFTER_US: u64 = 60_000;
+/// Delay of a synchronized cut of several ext4 disks. Their commands arrive milliseconds apart, and once one node is missing the
+/// cluster may have nothing left to lose.
+const SYNCHRONIZED_DELAY_US: u64 = 60_000;
 
 impl Injector for PowerCut {
-    fn check(&self, node: &Node<'_>) -> Done {
+    fn check(&self, node: &Node<'_>) -> StepResult {
         disk::remote(node).map(drop)
     }
 
-    fn apply(&self, node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::PowerCut { loss, target } = &node.fault.resolved else { return Ok(()) };
         let disk = disk::remote(node)?;
         let living = node.living()?.map(|(process, _)| process);
-        let at_us = (target.len() > 1).then(|| node.engine.step_began_us + TOGETHER_AFTER_US);
-        let act = DiskAct::PowerCut { loss: *loss, seed: disk::seed(node), process: living, at_us };
-        let cut = |acts: &mut BTreeMap<u64, DiskAct>| {
+        let at_us = (target.len() > 1).then(|| node.engine.step_began_us + SYNCHRONIZED_DELAY_US);
+        let act = DiskAction::PowerCut { loss: *loss, seed: disk::seed(node), process: living, at_us };
+        let cut = |acts: &mut BTreeMap<u64, DiskAction>| {
             acts.insert(node.fault_id(), act);
         };
         let kind = disk.command()?.map(|command| command.kind).unwrap_or_default();
@@ -106,43 +106,43 @@ impl Injector for PowerCut {
             DiskKind::Fuse | DiskKind::Journaled => {
                 let is_killed = living.map_or(Ok(false), |process| node.signal(process, Signal::Kill))?;
                 let killed = living.filter(|_| is_killed);
-                let answer = disk.change_acts(patience, cut)?;
-                killed.map_or(Ok(()), |process| node.wait_for_end(process))?;
+                let answer = disk.change_actions(patience, cut)?;
+                killed.map_or(Ok(()), |process| node.wait_for_exit(process))?;
                 (killed, answer)
             }
             DiskKind::Ext4 => {
-                // Nobody is told to die whom nobody will kill.
+                // Do not announce a signal that will never be sent.
                 if !disk.is_alive()? {
                     return Err(disk::GONE.into());
                 }
                 living.map_or(Ok(()), |process| node.host.announce_signal(process, Signal::Kill))?;
-                outcome(node, disk.change_acts(patience, cut)?)?;
-                living.map_or(Ok(()), |process| node.wait_for_end(process))?;
-                (living, disk.change_acts(patience, |_| {})?)
+                outcome(node, disk.change_actions(patience, cut)?)?;
+                living.map_or(Ok(()), |process| node.wait_for_exit(process))?;
+                (living, disk.change_actions(patience, |_| {})?)
             }
         };
         let DiskOutcome::PowerLost(lost) = outcome(node, answer)? else {
-            return Err("its disk has lost no power".into());
+            return Err("the disk did not report a power cut".into());
         };
-        node.saw(killed.map_or(Effect::NoProcess, |process| Effect::PowerLost { process }));
-        node.saw(Effect::UnsyncedLost { lost, disk: kind });
+        node.record(killed.map_or(Effect::NoProcess, |process| Effect::PowerLost { process }));
+        node.record(Effect::UnsyncedLost { lost, disk: kind });
         Ok(())
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
-        node.is_down()
+    fn verify(&self, node: &Node<'_>) -> StepResult {
+        node.verify_down()
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
-        if let Some(DiskAnswer { still_off: Some(why), .. }) = disk::end_act(node)? {
+    fn undo(&self, node: &Node<'_>) -> StepResult {
+        if let Some(DiskAnswer { still_off: Some(why), .. }) = disk::end_action(node)? {
             return Err(why.into());
         }
-        node.start_again()
+        node.restart()
     }
 }
 
-/// What has come of the fault; an error if its disk has died, or cannot do it.
-fn outcome(node: &Node<'_>, answer: Option<DiskAnswer>) -> Result<DiskOutcome, Problem> {
+/// Returns the fault's outcome. Fails if the disk process has died or does not support the fault.
+fn outcome(node: &Node<'_>, answer: Option<DiskAnswer>) -> Result<DiskOutcome, StepError> {
     match answer.ok_or(disk::GONE)?.outcomes.remove(&node.fault_id()) {
         Some(DiskOutcome::Failed(why)) => Err(why.into()),
         outcome => Ok(outcome.unwrap_or(DiskOutcome::Holds)),

@@ -1,4 +1,4 @@
-//! A machine in memory: its raw clock goes on by a millisecond with each reading.
+//! An in-memory [`Machine`]. Its raw clock advances by a millisecond per reading.
 
 use super::{Machine, Reading, io};
 use std::cell::Cell;
@@ -11,10 +11,10 @@ pub(crate) struct FakeMachine {
     pub real_ns: Cell<i64>,
     pub tick_us: i64,
     pub running: Vec<String>,
-    /// The steps that were taken, and after how many of them everything fails.
+    /// The steps taken so far.
     pub done: Vec<String>,
     pub fails_after: usize,
-    /// Its tick has no effect.
+    /// Whether the tick has no effect, as if another service were steering the clock.
     pub is_steered: bool,
 }
 
@@ -38,7 +38,7 @@ impl FakeMachine {
         self.real_ns.set(self.real_ns.get() + ns / 10_000 * tick_us);
     }
 
-    /// How far its clock is ahead of its raw one.
+    /// Returns the offset of the real-time clock from the raw clock.
     pub fn offset_ns(&self) -> i64 {
         self.real_ns.get() - self.raw_ns.get()
     }

@@ -1,17 +1,17 @@
-//! The clock of a machine, the real one: moved, made to run fast or slow, and put right again.
+//! Shifts, drifts and restores a machine's real clock.
 //!
-//! For machines that a run has to itself (`real-clock = true` in `hosts.toml`), and systems that have no clock of their own to be moved. What
-//! is done is done by a command on the machine ([`carry_out`]), so that it can be done by whoever heals, too.
+//! This is for dedicated machines (`real-clock = true` in `hosts.toml`), and for systems without a controllable clock of their
+//! own. Changes are made by a command on the machine ([`carry_out`]), so that `labrys heal` can use it too.
 //!
-//! Before anything else a *note* is written to the node's directory: how far the machine's clock was ahead of
-//! `CLOCK_MONOTONIC_RAW`, which nothing here and no NTP service changes (`adjtimex` changes `CLOCK_MONOTONIC`, too), how long its tick was, and which
-//! services keep it right. These are stopped then. Restoring takes the note alone, as often as it takes. Over a fault of a minute the raw clock itself is
-//! off by some milliseconds; the services see to these.
+//! Before any change, a state file is written to the node's directory. It has the clock's offset from `CLOCK_MONOTONIC_RAW`,
+//! which neither we nor NTP adjust (unlike `CLOCK_MONOTONIC`), the tick length, and the running time services, which are then
+//! stopped. Restoring needs only that file and is idempotent. The raw clock itself drifts by milliseconds per minute, which the
+//! time services correct afterwards.
 //!
-//! A rate is a tick of `adjtimex(2)`: of 10 000 microseconds, a hundred more or less for each percent, at most ten percent. A
-//! jump is its `ADJ_SETOFFSET`, which adds to the clock as it is at that moment.
+//! Drift uses the tick of `adjtimex(2)`: nominally 10 000 µs, changed by 100 µs per percent, up to 10 %. A jump uses
+//! `ADJ_SETOFFSET`.
 //!
-//! No test of this repository moves a clock: they use a fake [`Machine`].
+//! No test changes a real clock; tests use a fake [`Machine`].
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
@@ -19,13 +19,13 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-/// The kernel takes no tick that is further from the usual one.
-pub(crate) const MOST_DRIFT_PERCENT: i32 = 10;
+/// The largest deviation of the tick that the kernel accepts.
+pub(crate) const MAX_DRIFT_PERCENT: i32 = 10;
 
-/// A clock that was put right is so near to where it should be.
-const RIGHT_WITHIN_NS: i64 = 10_000_000;
+/// Tolerance of a restored clock.
+const RESTORE_TOLERANCE_NS: i64 = 10_000_000;
 
-/// Two clocks, read at one moment.
+/// Simultaneous readings of two clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
     /// `CLOCK_REALTIME`, in nanoseconds.
@@ -40,149 +40,156 @@ impl Reading {
     }
 }
 
-/// The clock of a machine, and the services that keep it right. All of this fails if the system refuses, or does not say.
+/// A machine's clock and time services.
 pub trait Machine {
-    /// Tells one boot from another.
+    /// Returns an identifier of the current boot.
     fn boot_id(&self) -> io::Result<String>;
-    /// Both clocks.
+    /// Reads both clocks.
     fn read(&self) -> io::Result<Reading>;
-    /// Adds to the clock.
+    /// Adds an offset to the real-time clock.
     fn shift(&mut self, by_ns: i64) -> io::Result<()>;
-    /// How long a tick is, in microseconds: 10 000 for a clock that runs right.
+    /// Returns the tick length; nominally 10 000 µs.
     fn tick_us(&self) -> io::Result<i64>;
-    /// Makes it so long.
+    /// Sets the tick length.
     fn set_tick_us(&mut self, tick_us: i64) -> io::Result<()>;
-    /// The services that keep the clock right and are running now.
+    /// Returns the names of the running time services.
     fn keepers(&self) -> io::Result<Vec<String>>;
-    /// Starts or stops one of them.
+    /// Starts or stops a time service.
     fn keep(&mut self, service: &str, runs: bool) -> io::Result<()>;
 }
 
-/// How a clock is to be: what the faults on a node ask for together.
+/// The desired state of a clock: the combination of a node's active faults.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockCommand {
-    /// So far ahead of where it would be, by jumps.
+    /// The sum of the jumps.
     pub ahead_ms: u64,
-    /// So much faster.
+    /// The drift; positive is faster.
     pub drift_percent: i32,
 }
 
-/// What is known of a clock that is held wrong, or was until now.
+/// A reading of the clock, with its injected offset.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Seen {
+pub(crate) struct ClockStatus {
     #[serde(flatten)]
     pub reading: Reading,
-    /// How far it is from where it would be, in nanoseconds; `None` if nobody holds it.
+    /// The injected offset; `None` if no fault is active.
     pub off_ns: Option<i64>,
 }
 
-/// What is needed to put the clock right.
+/// The state needed to restore the clock.
 #[derive(Serialize, Deserialize)]
-struct Note {
+struct SavedState {
     boot_id: String,
     offset_ns: i64,
     tick_us: i64,
     stopped: Vec<String>,
-    /// By how much jumps have taken it ahead.
+    /// The sum of the jumps so far.
     ahead_ms: u64,
 }
 
-fn note_file(directory: &Path) -> PathBuf {
+fn state_file(directory: &Path) -> PathBuf {
     directory.join("machine-clock.json")
 }
 
-/// The note of a directory, if its node's clock is held.
-fn read_note(directory: &Path) -> io::Result<Option<Note>> {
-    match std::fs::read(note_file(directory)) {
+/// Reads the state file; `None` if no fault is active.
+fn read_state(directory: &Path) -> io::Result<Option<SavedState>> {
+    match std::fs::read(state_file(directory)) {
         Ok(text) => Ok(Some(serde_json::from_slice(&text)?)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// On the disk when it returns, as a whole or not at all.
-fn write_note(directory: &Path, note: &Note) -> io::Result<()> {
-    let draft = directory.join("machine-clock.json.draft");
-    let mut file = File::create(&draft)?;
-    file.write_all(&serde_json::to_vec(note)?)?;
+/// Writes the state file atomically and durably.
+fn write_state(directory: &Path, state: &SavedState) -> io::Result<()> {
+    let temporary = directory.join("machine-clock.json.draft");
+    let mut file = File::create(&temporary)?;
+    file.write_all(&serde_json::to_vec(state)?)?;
     file.sync_all()?;
-    std::fs::rename(&draft, note_file(directory))?;
+    std::fs::rename(&temporary, state_file(directory))?;
     File::open(directory)?.sync_all()
 }
 
-/// Makes the clock as the command says, and says what it reads just before and just after. What was done until it fails is noted.
-fn hold(directory: &Path, machine: &mut dyn Machine, command: ClockCommand) -> io::Result<(Seen, Seen)> {
-    if command.drift_percent.abs() > MOST_DRIFT_PERCENT {
-        let detail = format!("a machine's clock can run {MOST_DRIFT_PERCENT} percent fast or slow at most");
+/// Applies a command, and returns readings from just before and after. Can be restored after a failure at any step.
+fn hold(
+    directory: &Path,
+    machine: &mut dyn Machine,
+    command: ClockCommand,
+) -> io::Result<(ClockStatus, ClockStatus)> {
+    if command.drift_percent.abs() > MAX_DRIFT_PERCENT {
+        let detail = format!("a machine's clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most");
         return Err(io::Error::new(ErrorKind::InvalidInput, detail));
     }
-    let mut note = match read_note(directory)? {
-        Some(note) => note,
+    let mut state = match read_state(directory)? {
+        Some(state) => state,
         None => {
-            let note = Note {
+            let state = SavedState {
                 boot_id: machine.boot_id()?,
                 offset_ns: machine.read()?.offset_ns(),
                 tick_us: machine.tick_us()?,
                 stopped: machine.keepers()?,
                 ahead_ms: 0,
             };
-            write_note(directory, &note)?;
-            note
+            write_state(directory, &state)?;
+            state
         }
     };
-    if note.boot_id != machine.boot_id()? {
+    if state.boot_id != machine.boot_id()? {
         return Err(io::Error::other("the machine was restarted since its clock was moved: heal it first"));
     }
-    // All of them, also if that was done before: somebody may have started one.
-    for service in &note.stopped {
+    // Stop them every time: one may have been restarted.
+    for service in &state.stopped {
         machine.keep(service, false)?;
     }
-    let before = seen(machine, Some(&note))?;
-    if command.ahead_ms != note.ahead_ms {
-        let by_ms = i128::from(command.ahead_ms) - i128::from(note.ahead_ms);
+    let before = read_status(machine, Some(&state))?;
+    if command.ahead_ms != state.ahead_ms {
+        let by_ms = i128::from(command.ahead_ms) - i128::from(state.ahead_ms);
         machine.shift(i64::try_from(by_ms * 1_000_000).map_err(io::Error::other)?)?;
-        note.ahead_ms = command.ahead_ms;
-        write_note(directory, &note)?;
+        state.ahead_ms = command.ahead_ms;
+        write_state(directory, &state)?;
     }
-    let usual_us = note.tick_us;
+    let usual_us = state.tick_us;
     machine.set_tick_us(usual_us + usual_us * i64::from(command.drift_percent) / 100)?;
-    Ok((before, seen(machine, Some(&note))?))
+    Ok((before, read_status(machine, Some(&state))?))
 }
 
-fn seen(machine: &dyn Machine, note: Option<&Note>) -> io::Result<Seen> {
+fn read_status(machine: &dyn Machine, state: Option<&SavedState>) -> io::Result<ClockStatus> {
     let reading = machine.read()?;
-    Ok(Seen { reading, off_ns: note.map(|note| reading.offset_ns().saturating_sub(note.offset_ns)) })
+    Ok(ClockStatus {
+        reading,
+        off_ns: state.map(|state| reading.offset_ns().saturating_sub(state.offset_ns)),
+    })
 }
 
-/// Puts the clock right from the note of the directory, and removes that; how far it was off before, in nanoseconds. `None` if
-/// there is none: nothing is touched then. Idempotent, and goes on where it was interrupted.
+/// Restores the clock from the directory's state file, removes the file, and returns the offset that was corrected, in
+/// nanoseconds. Without a state file, does nothing and returns `None`. Idempotent.
 ///
 /// # Errors
-/// If the system refuses, or the clock does not read what it should afterwards; the note stays then.
+/// A system call failed, or the clock is still off. The state file is kept.
 pub fn restore(directory: &Path, machine: &mut dyn Machine) -> io::Result<Option<i64>> {
-    let Some(note) = read_note(directory)? else { return Ok(None) };
+    let Some(state) = read_state(directory)? else { return Ok(None) };
     let mut was_off_ns = 0;
-    // After a boot the clock is what the machine's battery says, and its tick the usual one.
-    if machine.boot_id()? == note.boot_id {
-        machine.set_tick_us(note.tick_us)?;
-        was_off_ns = machine.read()?.offset_ns().saturating_sub(note.offset_ns);
+    // A reboot has already reset the clock and its tick.
+    if machine.boot_id()? == state.boot_id {
+        machine.set_tick_us(state.tick_us)?;
+        was_off_ns = machine.read()?.offset_ns().saturating_sub(state.offset_ns);
         machine.shift(was_off_ns.saturating_neg())?;
-        let still_off_ns = machine.read()?.offset_ns().saturating_sub(note.offset_ns);
-        if still_off_ns.abs() > RIGHT_WITHIN_NS || machine.tick_us()? != note.tick_us {
+        let still_off_ns = machine.read()?.offset_ns().saturating_sub(state.offset_ns);
+        if still_off_ns.abs() > RESTORE_TOLERANCE_NS || machine.tick_us()? != state.tick_us {
             return Err(io::Error::other(format!(
-                "the machine's clock was put right, and is still off by {still_off_ns} ns, with a tick of {} us",
+                "after restoring it, the machine's clock is still off by {still_off_ns} ns, with a tick of {} us",
                 machine.tick_us()?
             )));
         }
     }
-    for service in &note.stopped {
+    for service in &state.stopped {
         machine.keep(service, true)?;
     }
-    std::fs::remove_file(note_file(directory))?;
+    std::fs::remove_file(state_file(directory))?;
     Ok(Some(was_off_ns))
 }
 
-/// Does what the words say (`hold AHEAD_MS DRIFT_PERCENT`, `read` or `restore`); what came of it, as JSON.
+/// Executes `hold AHEAD_MS DRIFT_PERCENT`, `read` or `restore`, and returns the result as JSON.
 pub fn carry_out(directory: &Path, machine: &mut dyn Machine, words: &[String]) -> io::Result<String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let unknown = || io::Error::new(ErrorKind::InvalidInput, format!("unknown command {words:?}"));
@@ -192,7 +199,7 @@ pub fn carry_out(directory: &Path, machine: &mut dyn Machine, words: &[String]) 
             let drift_percent = drift_percent.parse().map_err(|_| unknown())?;
             serde_json::to_string(&hold(directory, machine, ClockCommand { ahead_ms, drift_percent })?)
         }
-        ["read"] => serde_json::to_string(&seen(machine, read_note(directory)?.as_ref())?),
+        ["read"] => serde_json::to_string(&read_status(machine, read_state(directory)?.as_ref())?),
         ["restore"] => serde_json::to_string(&restore(directory, machine)?),
         _ => return Err(unknown()),
     };

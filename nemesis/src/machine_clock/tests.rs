@@ -1,13 +1,13 @@
-//! On a machine in memory.
+//! Tests on a fake machine.
 
 use super::fake::FakeMachine;
 use super::*;
 
 const JUMP: ClockCommand = ClockCommand { ahead_ms: 5_000, drift_percent: 0 };
 
-/// Whoever holds a clock may die after any step, and so may whoever puts it right.
+/// Both the change and the restore may be interrupted after any step.
 #[test]
-fn an_interrupted_change_of_the_machine_clock_is_undone_from_its_note_alone() {
+fn an_interrupted_change_is_undone_from_the_state_file_alone() {
     let command = ClockCommand { ahead_ms: 3_000, drift_percent: 5 };
     let (mut held, mut restored) = (0, 0);
     for fails_after in 0.. {
@@ -29,19 +29,19 @@ fn an_interrupted_change_of_the_machine_clock_is_undone_from_its_note_alone() {
             break;
         }
     }
-    // Two services, a jump and a rate; then a rate, a jump and two services again.
+    // The change stops two services, jumps and sets the rate; the restore takes four steps too.
     assert_eq!((held, restored), (5, 1));
 }
 
 #[test]
-fn a_change_of_the_machine_clock_that_cannot_be_noted_is_refused() {
+fn a_change_that_cannot_be_recorded_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let mut machine = FakeMachine::new();
     let missing = directory.path().join("missing");
     hold(&missing, &mut machine, JUMP).unwrap_err();
     let too_fast = hold(directory.path(), &mut machine, ClockCommand { ahead_ms: 0, drift_percent: 11 });
     assert!(too_fast.unwrap_err().to_string().contains("10 percent"));
-    assert_eq!(restore(directory.path(), &mut machine).unwrap(), None, "there is nothing to put right");
+    assert_eq!(restore(directory.path(), &mut machine).unwrap(), None, "there is nothing to restore");
     assert_eq!(machine.done, Vec::<String>::new());
 }
 
@@ -51,7 +51,7 @@ fn after_a_boot_only_the_services_are_started_again() {
     let mut machine = FakeMachine::new();
     hold(directory.path(), &mut machine, JUMP).unwrap();
     machine.boot = "second".to_owned();
-    assert!(hold(directory.path(), &mut machine, JUMP).is_err(), "its note is of another boot");
+    assert!(hold(directory.path(), &mut machine, JUMP).is_err(), "the state file is from another boot");
     machine.done.clear();
     assert_eq!(restore(directory.path(), &mut machine).unwrap(), Some(0));
     assert_eq!(machine.done, ["chrony true", "systemd-timesyncd true"]);

@@ -1,9 +1,8 @@
-//! Resolution: a fault with symbolic targets and a view of the cluster in, the nodes and directed links that it hits out.
+//! Resolves a fault's symbolic targets to nodes and directed links, given a view of the cluster.
 //!
-//! Pure; all randomness comes from the stream handed in. O(n²) for n nodes, which is the size of the answer.
+//! Pure: all randomness comes from the caller's stream. O(n²) for n nodes, which is the size of the result.
 //!
-//! What cannot be had in a small cluster is replaced by what comes nearest, so that a resolved fault does something
-//! wherever it can: see [`resolve`].
+//! In a small cluster, an impossible shape is replaced by the nearest possible one; see [`resolve`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,41 +15,41 @@ use crate::faults::{CLIENTS, Cut, Fault, Link, Nodes, PartitionShape, PlannedCut
 use crate::planner::Scheduled;
 use crate::target::{Operator, Quantity, Target};
 
-/// What is known of the cluster at the moment of a fault.
+/// The known state of the cluster when a fault starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// The nodes, in the order in which people list them.
+    /// The node names, in display order.
     pub nodes: Vec<String>,
-    /// Those that believe to lead, the newest term first; none or several while the cluster is in disorder. Names that are not nodes are ignored.
+    /// The nodes that claim to be leader, newest term first. There may be none or several. Unknown names are ignored.
     pub leaders: Vec<String>,
-    /// For a step of a sequence: the position of the node that led when the sequence began.
+    /// For a step of a sequence: the index of the leader at the start of the sequence.
     pub leader_of_sequence: Option<usize>,
-    /// The names of the user's own commands.
+    /// The names of the user-defined commands.
     pub commands: Vec<String>,
-    /// What can be had to happen at named places in the nodes' processes.
+    /// Failpoints that the system supports.
     pub failpoints: Vec<Failpoint>,
-    /// Those whose disks have rotted in this run, or who have begun on other data, by faults before this one.
+    /// Nodes whose data an earlier fault corrupted or replaced.
     pub corrupted: Vec<String>,
 }
 
-/// Resolves the faults of a run, in the order in which they begin, and remembers what later ones depend on.
+/// Resolves a run's faults in start order, and keeps the state that later ones depend on.
 #[derive(Debug)]
 pub struct Resolver {
     rng: Rng,
-    /// The nodes whose disks were corrupted, also if that was undone.
+    /// Nodes whose data was ever corrupted, even if that was undone.
     corrupted: BTreeSet<String>,
-    /// By the times at which sequences begin: the positions of their leaders.
+    /// The leader's index for each sequence, by the sequence's start time.
     leaders: BTreeMap<u64, usize>,
 }
 
 impl Resolver {
-    /// For the run with this seed.
+    /// Creates a resolver for the run with this seed.
     pub fn new(seed: Seed) -> Resolver {
         let rng = seed.fork("fault-targets").rng();
         Resolver { rng, corrupted: BTreeSet::new(), leaders: BTreeMap::new() }
     }
 
-    /// As [`resolve`]. Of `view`, what the earlier faults decide is ignored.
+    /// Like [`resolve`], but fills in `view.corrupted` and `view.leader_of_sequence` from earlier faults.
     pub fn resolve(&mut self, planned: &Scheduled, view: View) -> Fault<Nodes> {
         let Scheduled { fault, sequence_at_ms, .. } = planned;
         let newest = view.leaders.iter().find_map(|name| view.nodes.iter().position(|node| node == name));
@@ -64,32 +63,28 @@ impl Resolver {
     }
 }
 
-/// Decides whom a fault hits.
+/// Resolves a fault's target.
 ///
-/// - No majority short of everybody exists below three nodes: [`Target::Majority`] is then everybody. The smallest
-///   "minority" is one node, also where that is half of the cluster or all of it.
-/// - [`Target::Leader`] is one of the known leaders, by chance if several believe to lead; if none does, any node.
-/// - [`Target::Followers`] is everybody but the known leaders; if there are none, everybody but one random node.
-///   [`Target::NotLeader`] is everybody but the one that [`Target::Leader`] is. The two differ where several believe to lead: an
-///   old leader that has not heard of the new one is not a follower, but may be not *the* leader. [`Target::Primaries`] are all
-///   known leaders; if there are none, any node.
-/// - Where `leader` and `not-leader` stand in one target, the leader is the same in both. What else is random (`one`, a
-///   minority) is drawn for each part of a target by itself: `leader + one` may be the leader alone, `leader + one of followers`
-///   is two nodes. A combination may be nobody: `leader & followers`.
-/// - [`Target::Named`] keeps the names that are nodes, [`Target::Numbers`] the numbers that nodes have.
-/// - In a sequence, [`Target::Leader`] is [the same for all steps](View::leader_of_sequence), and numbers count from it: it is `#1`.
-/// - Nobody apart from everybody, or everybody from nobody, cuts nothing.
-/// - A bridge and a ring of majorities cut nothing below three nodes: halves take their place.
-/// - A ring of three nodes is a bridge: each node sees a majority and no two the same one. From four nodes on each node
-///   talks, in both directions, to as few of its neighbours on a random ring as make a majority; where parity forbids
-///   exactly a majority on both sides (7, 11, 15 … nodes), to one more.
-/// - [`NodeCommandName::AnyCommand`] is one of the user's commands, and stays itself, which nobody understands, where there is
-///   none.
-/// - [`NodeCommandName::AnyFailpoint`] is one of those that the system has, in the same way.
-/// - A single node has no links: nothing is cut.
-/// - Corruption, and restarts on other data, keep a quorum of good copies: over the whole run they affect a minority at most (one
-///   node, where there is none), unless nodes are named or a majority or all are asked for. Whoever would be one too many is
-///   spared, and those that were hit already are hit again instead.
+/// - With fewer than three nodes, [`Target::Majority`] is all nodes. A minority has at least one node, even if that is half of
+///   the cluster or all of it.
+/// - [`Target::Leader`] is a random one of the known leaders, or a random node if there is none.
+/// - [`Target::Followers`] is all nodes but the known leaders, or all but a random one if there is none. [`Target::NotLeader`] is
+///   the complement of [`Target::Leader`]. They differ if several nodes claim to be leader. [`Target::Primaries`] is all known
+///   leaders, or a random node.
+/// - Within one target, `leader` and `not-leader` refer to the same leader. Other random parts are drawn independently:
+///   `leader + one` may be the leader alone, while `leader + one of followers` is two nodes. A combination may be empty:
+///   `leader & followers`.
+/// - [`Target::Named`] and [`Target::Numbers`] ignore names and numbers that do not exist.
+/// - In a sequence, [`Target::Leader`] is [the same for all steps](View::leader_of_sequence), and numbers count from it as `#1`.
+/// - Separating no nodes, or all of them, cuts nothing. Neither does partitioning a single node.
+/// - With fewer than three nodes, a bridge or a ring becomes halves.
+/// - A ring of three nodes is a bridge. From four nodes on, each node is connected to as few neighbours on a random ring as make
+///   a majority, or to one more where parity requires it (7, 11, 15 … nodes).
+/// - [`NodeCommandName::AnyCommand`] and [`NodeCommandName::AnyFailpoint`] become a random command or failpoint. If there is none
+///   they stay unresolved, and the injector refuses them.
+/// - Corruption and restarts on other data preserve a quorum of intact replicas: over the whole run they hit at most a minority
+///   (at least one node), unless the target names nodes or is a majority or all. Beyond that limit, nodes that were already hit
+///   are hit again.
 pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
     let mut resolved = match fault.clone().aimed(|target| chosen_nodes(&target, view, rng)) {
         Ok(resolved) => resolved,
@@ -100,7 +95,7 @@ pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
         Fault::Disk { target, .. } | Fault::Restart { target, .. } if loses_data => {
             let chosen_nodes = std::mem::take(target);
             *target =
-                spare_a_quorum(fault.target().expect("all but partitions are aimed"), chosen_nodes, view);
+                preserve_quorum(fault.target().expect("only partitions have no target"), chosen_nodes, view);
         }
         Fault::Application { command, .. } => {
             let chosen = match command {
@@ -122,8 +117,8 @@ pub fn resolve(fault: &Fault, view: &View, rng: &mut Rng) -> Fault<Nodes> {
 fn links(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Cut {
     let content_only = matches!(shape, PartitionShape::InboundData(_) | PartitionShape::DataLinks(_));
     if let PartitionShape::Links(links) | PartitionShape::DataLinks(links) = shape {
-        let is_there = |name: &String| view.nodes.contains(name) || name == CLIENTS;
-        let known = |link: &&Link| is_there(&link.from) && is_there(&link.to);
+        let exists = |name: &String| view.nodes.contains(name) || name == CLIENTS;
+        let known = |link: &&Link| exists(&link.from) && exists(&link.to);
         let links: Vec<Link> = links.iter().filter(known).cloned().collect();
         let words = links.iter().map(|link| format!("{} -x-> {}", link.from, link.to));
         let description = words.collect::<Vec<_>>().join(", ");
@@ -137,9 +132,9 @@ fn chosen_nodes(target: &Target, view: &View, rng: &mut Rng) -> Vec<String> {
     names(&targets(target, view, rng), &view.nodes)
 }
 
-/// Of the nodes whose disks are to be corrupted, those that may be: see [`resolve`]. After TigerBeetle's fault atlas, which keeps
-/// for each block a replica that has it intact; here the block is the whole disk.
-fn spare_a_quorum(target: &Target, chosen_nodes: Vec<String>, view: &View) -> Vec<String> {
+/// Restricts corruption to the nodes that [`resolve`] allows. After TigerBeetle's fault atlas, which keeps an intact replica of
+/// each block; here the unit is the whole disk.
+fn preserve_quorum(target: &Target, chosen_nodes: Vec<String>, view: &View) -> Vec<String> {
     if matches!(target, Target::Named(_) | Target::Majority | Target::All) {
         return chosen_nodes;
     }
@@ -159,22 +154,22 @@ fn spare_a_quorum(target: &Target, chosen_nodes: Vec<String>, view: &View) -> Ve
     nodes
 }
 
-/// Positions of nodes in the view, in its order.
+/// Indices into [`View::nodes`].
 type Positions = BTreeSet<usize>;
 
-/// Who is cut off from whom.
+/// The topology of a resolved partition.
 enum Sides {
-    /// Nobody from anybody.
+    /// No link is cut.
     Nothing,
-    /// Two sides that do not receive from each other.
+    /// Two disconnected sides.
     Two(Positions, Positions),
-    /// Two sides, and a node that is connected with both.
+    /// Two disconnected sides, and a node that is connected to both.
     Bridge(Positions, usize, Positions),
-    /// Nodes in the order of a ring, each hearing only those at these distances on it, and itself.
+    /// Nodes in ring order, and the distances at which they are connected.
     Ring(Vec<usize>, BTreeSet<usize>),
-    /// What the first side sends to the second one is lost.
+    /// Packets from the first side to the second are dropped.
     OneWay(Positions, Positions),
-    /// What clients send to these, and what these send to clients, is lost.
+    /// Client requests to some nodes, and replies from some nodes, are dropped.
     Clients { requests: Positions, replies: Positions },
 }
 
@@ -274,7 +269,7 @@ fn sides(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Sides {
         PartitionShape::MajoritiesRing if count == 3 => bridge(&order),
         PartitionShape::MajoritiesRing => Sides::Ring(order, ring_distances(count)),
         PartitionShape::OneWay => one_way(split(&order, rng.random_range(1..count)), false),
-        // Need no view, or are none between nodes.
+        // Handled by the callers and above: explicit links, and client links.
         PartitionShape::Links(_)
         | PartitionShape::DataLinks(_)
         | PartitionShape::ClientRequests(_)
@@ -295,7 +290,7 @@ fn clients_cut(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Option<Sid
     Some(Sides::Clients { requests: if_so(requests), replies: if_so(replies) })
 }
 
-/// Of two sides only one does not receive from the other: the first one if `first_receives_nothing`, else the second.
+/// Makes a two-sided cut one-way: the first side receives nothing if `first_receives_nothing`, otherwise the second.
 fn one_way(cut: Sides, first_receives_nothing: bool) -> Sides {
     match cut {
         Sides::Two(first, second) if first_receives_nothing => Sides::OneWay(second, first),
@@ -304,30 +299,30 @@ fn one_way(cut: Sides, first_receives_nothing: bool) -> Sides {
     }
 }
 
-/// Those that are aimed at on one side, the others on the other.
+/// Separates the target from the other nodes.
 fn apart(target: &Target, view: &View, rng: &mut Rng) -> Sides {
     let apart = targets(target, view, rng);
     let rest: Positions = (0..view.nodes.len()).filter(|position| !apart.contains(position)).collect();
     if apart.is_empty() || rest.is_empty() { Sides::Nothing } else { Sides::Two(apart, rest) }
 }
 
-/// The first `at` of the order on one side, the others on the other.
+/// Separates the first `at` nodes of `order` from the rest.
 fn split(order: &[usize], at: usize) -> Sides {
     let (left, right) = order.split_at(at);
     Sides::Two(left.iter().copied().collect(), right.iter().copied().collect())
 }
 
-/// The first node of the order is the bridge.
+/// Builds a bridge topology with `order[0]` as the bridge.
 fn bridge(order: &[usize]) -> Sides {
     let (left, right) = order[1..].split_at((order.len() - 1) / 2);
     Sides::Bridge(left.iter().copied().collect(), order[0], right.iter().copied().collect())
 }
 
-/// At which distances on a ring of `count >= 4` nodes a node receives from others, so that with itself they are a majority, as
-/// small a one as links that work in both directions allow, and never the same one as another node.
+/// Returns the distances at which nodes on a ring of `count >= 4` are connected, so that each node sees the smallest majority
+/// that symmetric links allow, and no two see the same one.
 ///
-/// An odd number of others cannot be spread evenly to both sides: with an even `count` the node opposite makes up for it,
-/// with an odd one the next node on both sides does.
+/// An odd number of neighbours cannot be split evenly between both directions. With an even `count` the opposite node makes up
+/// for it; with an odd one, one more node on each side.
 fn ring_distances(count: usize) -> BTreeSet<usize> {
     let others = count / 2;
     let mut distances: BTreeSet<usize> = (1..=others / 2).collect();
@@ -337,7 +332,7 @@ fn ring_distances(count: usize) -> BTreeSet<usize> {
     distances
 }
 
-/// At least one.
+/// Returns the size of the largest minority, but at least 1.
 pub(crate) fn largest_minority(count: usize) -> usize {
     (count.saturating_sub(1) / 2).max(1)
 }
@@ -352,14 +347,14 @@ fn targets(target: &Target, view: &View, rng: &mut Rng) -> Positions {
     Choice { nodes: &view.nodes, leaders, leader, first: leader.unwrap_or(0), rng }.of(target)
 }
 
-/// The choice of the nodes of one target.
+/// The state for resolving one target.
 struct Choice<'a> {
     nodes: &'a [String],
-    /// Those that are known.
+    /// The known leaders.
     leaders: Vec<usize>,
-    /// The one that was chosen, for the whole target.
+    /// The leader, once chosen, for all parts of the target.
     leader: Option<usize>,
-    /// The one that has the number 1.
+    /// The index of node `#1`.
     first: usize,
     rng: &'a mut Rng,
 }
@@ -404,7 +399,7 @@ impl Choice<'_> {
         }
     }
 
-    /// Always the same one.
+    /// Returns the leader, choosing it on the first call.
     fn leader(&mut self) -> usize {
         if let Some(leader) = self.leader {
             return leader;
@@ -425,7 +420,7 @@ impl Choice<'_> {
             Quantity::Minority => self.rng.random_range(1..=largest_minority(count).min(of.len())),
             Quantity::Majority => {
                 let smallest = (count / 2 + 1).min(of.len());
-                // Not all of the cluster, unless it has no smaller majority.
+                // Not the whole cluster, unless no smaller majority exists.
                 self.rng.random_range(smallest..=of.len().min(count - 1).max(smallest))
             }
             Quantity::All => of.len(),

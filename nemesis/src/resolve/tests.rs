@@ -52,7 +52,7 @@ fn any_failpoint_is_one_of_the_systems_and_stays_itself_where_there_is_none() {
     assert_eq!(command(&view(3, &[]), 1), NodeCommandName::AnyFailpoint);
 }
 
-/// The nodes from which `node` receives, itself included.
+/// Returns the nodes from which `node` receives, including itself.
 fn received_by(node: &str, view: &View, cut: &BTreeSet<Link>) -> BTreeSet<String> {
     let receives = |from: &&String| !cut.contains(&Link { from: (*from).clone(), to: node.to_owned() });
     view.nodes.iter().filter(receives).cloned().collect()
@@ -62,7 +62,7 @@ fn is_symmetric(cut: &BTreeSet<Link>) -> bool {
     cut.iter().all(|link| cut.contains(&Link { from: link.to.clone(), to: link.from.clone() }))
 }
 
-/// The sizes of the groups within which all nodes are connected, ascending; panics if the cut is not such a partition.
+/// Returns the sorted sizes of the connected groups. Panics unless the cut splits the nodes into disjoint cliques.
 fn group_sizes(view: &View, cut: &BTreeSet<Link>) -> Vec<usize> {
     assert!(is_symmetric(cut));
     let groups: BTreeSet<BTreeSet<String>> = view.nodes.iter().map(|n| received_by(n, view, cut)).collect();
@@ -111,7 +111,7 @@ proptest! {
         prop_assert_eq!(received.iter().filter(|h| h.len() == count).count(), 1);
         let sides: BTreeSet<&BTreeSet<String>> = received.iter().filter(|h| h.len() < count).collect();
         prop_assert_eq!(sides.len(), 2);
-        // Both sides contain the bridge, hence the one more.
+        // The bridge is counted on both sides.
         prop_assert_eq!(sides.iter().map(|side| side.len()).sum::<usize>(), count + 1);
         let (smaller, larger) = (sides.iter().map(|s| s.len()).min(), sides.iter().map(|s| s.len()).max());
         prop_assert!(larger.unwrap() - smaller.unwrap() <= 1);
@@ -128,7 +128,7 @@ proptest! {
         let received: Vec<BTreeSet<String>> = view.nodes.iter().map(|n| received_by(n, &view, &cut)).collect();
         prop_assert!(received.iter().all(|h| h.len() >= majority));
         prop_assert_eq!(received.iter().collect::<BTreeSet<_>>().len(), count, "{:?}", received);
-        // As small as parity allows: an odd number of nodes with an odd number of neighbours each does not exist.
+        // Minimal up to parity: no regular graph has both an odd order and an odd degree.
         let impossible = count % 2 == 1 && (majority - 1) % 2 == 1;
         let largest = received.iter().map(BTreeSet::len).max().unwrap();
         prop_assert_eq!(largest, if impossible { majority + 1 } else { majority });
@@ -262,7 +262,7 @@ fn a_single_node_has_no_links_and_no_nodes_have_no_targets() {
 #[test]
 fn corruption_never_affects_a_majority_in_one_run_unless_that_was_asked_for() {
     let corrupt = |target: Target, view: &View, seed: u64| {
-        // What a node loses by one of them counts for the other as well.
+        // Corruption and restarts share one limit.
         let fault = match seed % 2 {
             0 => Fault::Disk { target, fault: DiskFault::FlipBit },
             _ => Fault::Restart { target, data: RestartData::Stale },

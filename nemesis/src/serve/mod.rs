@@ -1,12 +1,10 @@
-//! The nemesis process: a loop over requests that ends, for whatever reason, with everything undone.
+//! The nemesis process: a request loop that undoes all faults however it ends.
 //!
-//! It is a process of its own so that the harness can die in any way without leaving a fault behind. It ends when its input
-//! ends (the harness closed the connection or died), when a line makes no sense, when its output is gone, or when it panics; and
-//! each time it first undoes everything, with verification. What it cannot undo stays in the journal for [`crate::heal`].
-//! Started again on the same journal it first undoes what its predecessor left.
+//! It is a separate process, so that no fault is left behind when the harness dies. It exits at the end of its input, on a
+//! malformed line, on a write error and on a panic, and always undoes and verifies all faults first. Those that cannot be undone
+//! stay in the journal for [`crate::heal`]. When restarted on the same journal, it first undoes its predecessor's faults.
 //!
-//! A program that runs it calls [`outlive_the_terminal`] first: Ctrl-C reaches all processes of a terminal's foreground
-//! group, and the nemesis must be the last one to go.
+//! Call [`outlive_the_terminal`] first: Ctrl-C signals the whole foreground process group, and the nemesis must exit last.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -27,32 +25,32 @@ use crate::lines;
 use crate::poll::Patience;
 use crate::protocol::{Failure, Request};
 
-/// A longer request is malformed: 16 MiB, a thousand times what the largest partition of a hundred nodes needs.
+/// Maximum size of a request: about a thousand times the largest partition of a hundred nodes.
 const MAXIMUM_LINE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// What a nemesis is started with.
+/// The configuration of a nemesis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ServeConfig {
-    /// The tag of everything that it makes on hosts.
+    /// The tag of everything that it creates on hosts.
     pub run_tag: RunTag,
-    /// Where it writes what may be applied, before it is.
+    /// Path of the journal.
     pub journal: PathBuf,
-    /// Whatever the harness will need to reach the hosts again, to heal from the journal.
+    /// The testbed's configuration, stored in the journal so that `labrys heal` can reach the hosts.
     pub testbed: serde_json::Value,
-    /// How daemons are started, as far as it is known already; see [`Request::SetDaemons`].
+    /// The initial daemon specifications; see [`Request::SetDaemons`].
     #[serde(default)]
     pub daemons: BTreeMap<String, DaemonSpec>,
-    /// What it can start.
+    /// The helper programs.
     #[serde(default)]
     pub programs: Programs,
-    /// How patient it is.
+    /// Timeouts and retry limits.
     #[serde(default)]
     pub patience: Patience,
 }
 
-/// Why a nemesis ended otherwise than by the end of its input with everything undone.
+/// An abnormal exit of the nemesis.
 #[derive(Debug, Error)]
-#[allow(missing_docs, reason = "the messages say what the fields are")]
+#[allow(missing_docs, reason = "the error messages document the fields")]
 pub enum ServeError {
     #[error(transparent)]
     Journal(#[from] JournalError),
@@ -62,7 +60,7 @@ pub enum ServeError {
     Connection(#[from] std::io::Error),
     #[error("the nemesis panicked")]
     Panicked,
-    /// Something may still be there; it is in the journal. `cause`: what had ended the loop, if it was not the end of the input.
+    /// Some faults could not be undone, and remain in the journal. `cause` is the error that ended the loop, if any.
     #[error("{failure}{}", because(.cause))]
     LeftBehind { failure: Failure, cause: Option<Box<ServeError>> },
 }
@@ -71,13 +69,14 @@ fn because(cause: &Option<Box<ServeError>>) -> String {
     cause.as_ref().map(|cause| format!(" (after: {cause})")).unwrap_or_default()
 }
 
-/// Begins a session that comes first on a busy machine, so that faults are not late. That works as root, where Linux shares the processors among
-/// sessions (sched(7), "The autogroup feature"); elsewhere it is a plain session. Sessions that are begun from it, those of nodes too, are plain ones.
+/// Starts a new session with a raised scheduling priority, so that faults are on time on a busy machine. The priority needs root
+/// and autogroups (sched(7), "The autogroup feature"); otherwise this is a plain `setsid`. Sessions started from it, such as
+/// those of nodes, have normal priority.
 ///
-/// May be called between fork and exec: it makes system calls only.
+/// Async-signal-safe, so it may be called between fork and exec.
 ///
 /// # Errors
-/// This process leads a group.
+/// This process is a process group leader.
 pub fn begin_urgent_session() -> nix::Result<()> {
     nix::unistd::setsid()?;
     if let Ok(niceness) = open(c"/proc/self/autogroup", OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty()) {
@@ -86,10 +85,10 @@ pub fn begin_urgent_session() -> nix::Result<()> {
     Ok(())
 }
 
-/// Leaves the terminal's session, and survives SIGINT, SIGTERM and SIGHUP: these are caught and not acted upon, as the end
-/// of the input is what ends a nemesis. Caught and not ignored, because the daemons that it starts would inherit that.
+/// Detaches from the terminal's session and survives SIGINT, SIGTERM and SIGHUP. The signals are caught rather than ignored,
+/// because daemons would inherit an ignored disposition.
 pub fn outlive_the_terminal() -> std::io::Result<()> {
-    // Fails only if this process leads a group already, as it does when a shell started it; then there is nothing to leave.
+    // Fails only for a process group leader, e.g. when started by a shell.
     let _ = nix::unistd::setsid();
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
         signal_hook::flag::register(signal, Arc::new(AtomicBool::new(false)))?;
@@ -97,10 +96,10 @@ pub fn outlive_the_terminal() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Carries out requests until the input ends, then undoes everything.
+/// Serves requests until the input ends, then undoes all faults.
 ///
 /// # Errors
-/// It ended otherwise than by the end of its input. Unless the error says what is left behind, everything is undone.
+/// The loop ended abnormally. All faults are undone unless the error lists some that are left behind.
 pub fn serve(
     config: ServeConfig,
     hosts: Vec<Arc<dyn Host>>,
@@ -137,10 +136,10 @@ fn answer_all(
         if text.is_empty() {
             break;
         }
-        // A line without its newline is the last word of a harness that died while it wrote.
+        // A line without a newline means that the harness died while writing it.
         let request: Request = match serde_json::from_slice(&text) {
             Ok(request) if text.ends_with(b"\n") => request,
-            Ok(_) => return Err(ServeError::Malformed { line, detail: "it was cut off".to_owned() }),
+            Ok(_) => return Err(ServeError::Malformed { line, detail: "the line is truncated".to_owned() }),
             Err(error) => return Err(ServeError::Malformed { line, detail: error.to_string() }),
         };
         let outcome = engine.answer(request);

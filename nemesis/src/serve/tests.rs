@@ -1,4 +1,4 @@
-//! The nemesis process's loop, over connections in memory and fake hosts.
+//! Tests of the request loop, with in-memory connections and fake hosts.
 
 use std::io::{self, Cursor};
 use std::path::Path;
@@ -33,7 +33,7 @@ fn assert_clean(hosts: &[Arc<FakeHost>]) {
     }
 }
 
-/// Runs the loop over `input` and gives back how it ended and what it said.
+/// Runs the loop on `input`, and returns its result and its responses.
 fn run_over(hosts: &[Arc<FakeHost>], input: impl Read) -> (Result<(), ServeError>, Vec<Outcome>) {
     let directory = tempfile::tempdir().unwrap();
     let mut output = Vec::new();
@@ -50,7 +50,7 @@ fn two_faults() -> String {
     ])
 }
 
-/// Fails the test unless the faults are there when the input before it has been read.
+/// A reader that asserts that the faults are active when it is reached.
 struct AssertFaulty<'a>(&'a [Arc<FakeHost>]);
 
 impl Read for AssertFaulty<'_> {
@@ -76,16 +76,16 @@ fn a_malformed_truncated_or_endless_line_undoes_everything() {
     let whole = lines_of(&[Request::UndoAll]);
     let endless = "x".repeat(usize::try_from(MAXIMUM_LINE_BYTES).unwrap() + 1);
     let cut_off = &whole[..whole.len() - 1];
-    for nonsense in ["nonsense\n", "{\"undo\":1}\n", "\n", "\u{0}\n", cut_off, &whole[..5], &endless] {
+    for malformed in ["nonsense\n", "{\"undo\":1}\n", "\n", "\u{0}\n", cut_off, &whole[..5], &endless] {
         let hosts = [fake_host(1), fake_host(2)];
-        let (ended, responses) = run_over(&hosts, Cursor::new(two_faults() + nonsense));
+        let (ended, responses) = run_over(&hosts, Cursor::new(two_faults() + malformed));
         assert!(matches!(ended, Err(ServeError::Malformed { line: 3, .. })), "{ended:?}");
         assert_eq!(responses.len(), 2);
         assert_clean(&hosts);
     }
 }
 
-/// An input or output that is broken.
+/// A reader and writer that always fails.
 struct Broken;
 
 impl Read for Broken {
@@ -104,7 +104,7 @@ impl Write for Broken {
     }
 }
 
-/// An input that panics when it is read, as a defect of ours would.
+/// A reader that panics, to simulate a bug in the nemesis.
 struct Panicking;
 
 impl Read for Panicking {

@@ -1,4 +1,4 @@
-//! Hosts of this machine with their daemons, and a nemesis in a thread of this process.
+//! A fixture: local hosts with their daemons, and a nemesis on a thread of this process.
 
 use std::io::BufReader;
 use std::os::unix::net::UnixStream;
@@ -15,7 +15,7 @@ use crate::namespaces::role;
 
 pub type Nemesis = NemesisClient<BufReader<UnixStream>, UnixStream>;
 
-/// The node `n1`, and others if a test adds some.
+/// The node `n1`, and any others that a test adds.
 pub struct Bench {
     pub directory: tempfile::TempDir,
     pub host: LocalHost,
@@ -23,7 +23,7 @@ pub struct Bench {
     pub config: ServeConfig,
 }
 
-/// What a test has started ends with it, whatever becomes of it.
+/// Kills the daemons, also if the test has failed.
 impl Drop for Bench {
     fn drop(&mut self) {
         for host in [&self.host].into_iter().chain(&self.others) {
@@ -41,7 +41,7 @@ impl Drop for Bench {
 }
 
 impl Bench {
-    /// With a daemon that does not run yet.
+    /// Creates the fixture without starting the daemon.
     pub fn new(daemon: impl FnOnce(&Path) -> DaemonSpec) -> Bench {
         let directory = tempfile::tempdir().unwrap();
         let place = directory.path().join("n1");
@@ -55,7 +55,7 @@ impl Bench {
         Bench { directory, host, others: Vec::new(), config }
     }
 
-    /// With one that runs.
+    /// Creates the fixture and starts the daemon.
     pub fn running(daemon: impl FnOnce(&Path) -> DaemonSpec) -> Bench {
         let bench = Bench::new(daemon);
         bench.host.start_daemon(&bench.config.daemons["n1"]).unwrap();
@@ -67,14 +67,14 @@ impl Bench {
         with_nemesis(&self.config, &hosts, body);
     }
 
-    /// The journal as it is now: what a nemesis leaves that is killed.
+    /// Copies the journal in its current state, as a killed nemesis would leave it.
     pub fn kept_journal(&self, name: &str) -> PathBuf {
         let kept = self.directory.path().join(name);
         std::fs::copy(&self.config.journal, &kept).unwrap();
         kept
     }
 
-    /// Undoes what a journal has outstanding, and says how much that was.
+    /// Heals from a journal, and returns the number of faults undone.
     pub fn heal(&self, journal: &Path) -> usize {
         heal(as_hosts(std::slice::from_ref(&self.host)), journal, Patience::default()).unwrap().len()
     }
@@ -88,7 +88,7 @@ impl Bench {
     }
 }
 
-/// What a nemesis is started with for hosts whose daemons do nothing.
+/// Returns a nemesis configuration for hosts with idle daemons.
 pub fn config(directory: &Path, hosts: &[LocalHost]) -> ServeConfig {
     ServeConfig {
         run_tag: "real-test".parse().unwrap(),
@@ -104,7 +104,7 @@ pub fn as_hosts(hosts: &[LocalHost]) -> Vec<Arc<dyn Host>> {
     hosts.iter().map(|host| Arc::new(host.clone()) as Arc<dyn Host>).collect()
 }
 
-/// Runs `body` with a nemesis, which leaves nothing.
+/// Runs `body` with a nemesis, and asserts that no fault remains.
 pub fn with_nemesis(config: &ServeConfig, hosts: &[LocalHost], body: impl FnOnce(&mut Nemesis)) {
     let (ours, theirs) = UnixStream::pair().unwrap();
     let (served, hosts) = (config.clone(), as_hosts(hosts));
@@ -120,12 +120,12 @@ pub fn effects(report: &FaultReport) -> Vec<&Effect> {
     report.evidence.details.iter().map(|seen| &seen.effect).collect()
 }
 
-/// The processes that have an argument of which this is so.
-pub fn processes_with(is_it: impl Fn(&str) -> bool) -> Vec<i32> {
+/// Returns the pids of the processes that have a matching argument.
+pub fn processes_with(matches: impl Fn(&str) -> bool) -> Vec<i32> {
     let processes = std::fs::read_dir("/proc").unwrap().filter_map(|entry| {
         let pid: i32 = entry.ok()?.file_name().to_str()?.parse().ok()?;
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        String::from_utf8_lossy(&line).split('\0').any(&is_it).then_some(pid)
+        String::from_utf8_lossy(&line).split('\0').any(&matches).then_some(pid)
     });
     processes.collect()
 }

@@ -1,4 +1,4 @@
-//! The clocks of programs under libfaketime, by what they themselves say of the time.
+//! Clock faults under libfaketime, checked against the time that the daemon prints.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,19 +13,19 @@ use crate::bench::{Bench, effects};
 use crate::local_host::idle_daemon;
 use crate::namespaces::{skip, wait_for};
 
-/// One process that says again and again what its clock reads, in microseconds.
+/// A script that repeatedly prints its clock in microseconds.
 const CLOCK_PRINTER: &str = "while :; do echo \"${EPOCHREALTIME/[.,]/}\"; sleep 0.005; done";
 
 const SECOND_US: i64 = 1_000_000;
 
-/// The library rounds, and the program tells whole microseconds.
+/// Tolerance for rounding in the library and the script.
 const PRECISION_US: i64 = 3;
 
 fn now_us() -> i64 {
     i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros()).unwrap()
 }
 
-/// What a clock read, and between which two readings of the machine's that was.
+/// A reading of the daemon's clock between two readings of the machine's.
 #[derive(Clone, Copy, Debug)]
 struct ClockReading {
     earliest_us: i64,
@@ -48,12 +48,12 @@ fn under_libfaketime(program: &str, args: &[&str]) -> Option<Bench> {
         let args = args.iter().map(ToString::to_string).collect();
         DaemonSpec { program: program.into(), args, clock, ..idle_daemon(place) }
     });
-    // On a busy machine a slight drift takes long to show.
+    // A small drift takes long to measure on a busy machine.
     bench.config.patience = Patience { settle_ms: 60_000, ..Patience::default() };
     Some(bench)
 }
 
-/// The same with the program that tells the time.
+/// Starts [`CLOCK_PRINTER`] under libfaketime.
 fn clock_printer() -> Option<Bench> {
     let bench = under_libfaketime("bash", &["-c", CLOCK_PRINTER])?;
     bench.printed();
@@ -72,10 +72,10 @@ impl Bench {
         whole.lines().map(|line| line.parse().unwrap_or_else(|_| panic!("{line}"))).collect()
     }
 
-    /// The next thing that the daemon says.
+    /// Waits for a fresh reading of the daemon's clock.
     fn printed(&self) -> ClockReading {
         let earliest_us = now_us();
-        // The one after next: the next one may have been read before.
+        // Skip one line: its value may have been read before `earliest_us`.
         let enough = self.lines().len() + 2;
         let lines = wait_for("the daemon to tell the time", || {
             Some(self.lines()).filter(|lines| lines.len() >= enough)
@@ -83,7 +83,7 @@ impl Bench {
         ClockReading { earliest_us, reading_us: lines[enough - 1], latest_us: now_us() }
     }
 
-    /// Sees that the clock is between so far ahead of the machine's.
+    /// Asserts that the clock's offset is within these bounds.
     fn assert_ahead(&self, at_least_us: i64, at_most_us: i64) {
         let printed = self.printed();
         assert!(printed.reading_us >= printed.earliest_us + at_least_us - PRECISION_US, "{printed:?}");
@@ -95,7 +95,7 @@ fn clock(change: ClockChange) -> Fault<Nodes> {
     Fault::Clock { target: vec!["n1".to_owned()], change }
 }
 
-/// Where the clock was when it was changed, where it was then, and the time between.
+/// Returns the two offsets in the report, and the time between them.
 fn wrong(report: &FaultReport) -> (i64, i64, i64) {
     let found = effects(report).into_iter().find_map(|effect| match effect {
         Effect::ClockWrong { from_us, to_us, within_us } => Some((*from_us, *to_us, within_us.cast_signed())),
@@ -105,7 +105,7 @@ fn wrong(report: &FaultReport) -> (i64, i64, i64) {
     found.unwrap_or_else(|| panic!("{report:?}"))
 }
 
-/// How far ahead the clock stays.
+/// Returns the offset that remains after undo.
 fn left_us(report: &FaultReport) -> i64 {
     match effects(report).last() {
         Some(Effect::ClockRight { offset_us }) => *offset_us,
@@ -138,7 +138,7 @@ fn the_clock_of_a_program_under_libfaketime_jumps_drifts_freezes_and_goes_on() {
         assert!(left < ahead_us, "what it lost stays lost: {left} {ahead_us}");
         bench.assert_ahead(left, left);
 
-        // Slower than right.
+        // A slow clock.
         let (from_us, to_us, within_us) =
             wrong(&nemesis.apply(3, clock(ClockChange::DriftPercent(-4))).unwrap());
         assert!((from_us - to_us - within_us * 4 / 100).abs() <= 2);
@@ -198,7 +198,7 @@ fn a_restarted_program_keeps_its_clock_and_a_killed_one_shows_no_effect() {
 
 #[test]
 fn a_program_that_has_not_loaded_the_library_is_refused_and_nothing_is_changed() {
-    // `env -i` loses the variable.
+    // `env -i` clears `LD_PRELOAD`.
     let Some(mut bench) = under_libfaketime("env", &["-i", "sleep", "3600"]) else { return };
     let process = bench.daemon();
     let name = || std::fs::read_to_string(Path::new("/proc").join(process.pid.to_string()).join("comm")).ok();

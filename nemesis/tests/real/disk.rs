@@ -1,4 +1,4 @@
-//! Disks that lose power, fill up, fail and corrupt data, seen by a program that reads and writes files on them.
+//! Disk faults, as observed by a program that reads and writes files.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
@@ -17,7 +17,7 @@ use crate::namespaces::{inside_namespaces, role, test_of, wait_for};
 const ENOSPC: i32 = 28;
 const EIO: i32 = 5;
 
-/// A node with a disk that can fail, and a nemesis.
+/// A node with a fault-injecting disk, and a nemesis.
 pub struct Stage<'a> {
     pub host: &'a LocalHost,
     pub directory: PathBuf,
@@ -45,7 +45,7 @@ impl Stage<'_> {
         self.nemesis.undo(id).unwrap()
     }
 
-    /// A fault that cannot be applied, what was seen of it included; nothing is left of it.
+    /// Applies a fault that must be refused and rolled back, and returns its report.
     pub fn refused(&mut self, id: u64, fault: Fault<Nodes>) -> FaultReport {
         match self.nemesis.apply(id, fault) {
             Err(ClientError::Refused(mut failure)) if failure.left_behind.is_empty() => {
@@ -64,17 +64,17 @@ impl Stage<'_> {
     }
 }
 
-/// Runs `body`, a closure in the test, on a node with a disk inside namespaces; nothing is left of the disk afterwards.
+/// Runs `body` on a node with a disk, inside namespaces.
 fn on_a_disk(body: impl FnOnce(&mut Stage<'_>)) {
     inside_namespaces(test_of(&body), || stage(DiskKind::Fuse, idle_daemon, body));
 }
 
-/// A node with a disk and a daemon, by its directory; nothing is left of the disk afterwards.
+/// Sets up a node with a disk and a daemon, and asserts afterwards that the disk is gone.
 pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: impl FnOnce(&mut Stage<'_>)) {
     let mut bench = Bench::new(daemon);
     let host = bench.host.clone();
     let (command_file, mount) = (host.directory.join("disk.json"), host.directory.join("disk"));
-    // A real one waits for the machine's disk, and no test of it for its patience to end.
+    // ext4 waits for the machine's disk, and none of its tests waits for a timeout.
     let (start_ms, settle_ms) = if kind == DiskKind::Ext4 { (30_000, 30_000) } else { (2_000, 400) };
     let patience = Patience { settle_ms: start_ms, ..Patience::default() };
     start_disk(&host, &role("disk"), &command_file, (&mount, kind), patience).unwrap();
@@ -83,7 +83,7 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
         daemon.data_directory = Some(mount.join("data"));
     }
     host.start_daemon(&bench.config.daemons["n1"]).unwrap();
-    // A daemon that does nothing neither ends of what it met nor goes on: that is not waited for.
+    // An idle daemon neither exits nor syncs after an error, so keep that wait short.
     bench.config.patience.settle_ms = settle_ms;
     bench.with_nemesis(|nemesis| body(&mut Stage { host: &host, directory: mount.clone(), nemesis }));
     let daemon = bench.daemon();
@@ -131,14 +131,15 @@ pub fn write_durably(path: &Path, content: &[u8]) -> File {
     file
 }
 
-/// What a program does with a file.
+/// A file operation.
 type Operation<'a> = &'a dyn Fn() -> std::io::Result<()>;
 
 pub fn errno<T: std::fmt::Debug>(result: std::io::Result<T>) -> i32 {
     result.unwrap_err().raw_os_error().unwrap()
 }
 
-/// A power cut takes what was not synced, and that alone. `is_new_synced`: so is the content of a new file, of which the name is not.
+/// Asserts that a power cut loses exactly the unsynced state. With `is_new_synced`, a new file's content is synced but its name
+/// is not.
 pub fn expect_loss(stage: &mut Stage<'_>, is_new_synced: bool, expected: Lost) {
     let mut log = write_durably(&stage.path("log"), b"synced");
     write_durably(&stage.path("old-name"), b"moved");
@@ -178,7 +179,7 @@ pub fn lost(report: &FaultReport) -> Lost {
     lost.unwrap_or_else(|| panic!("{report:?}"))
 }
 
-/// The disk is killed while the power is off.
+/// Kills the disk process while the power is off.
 pub fn expect_start_without_disk(stage: &mut Stage<'_>) {
     let mut log = write_durably(&stage.path("log"), b"durable");
     log.write_all(b" and not").unwrap();
@@ -293,7 +294,7 @@ fn a_slow_sync_blocks_and_makes_nothing_durable_if_the_power_is_cut() {
         assert_eq!(std::fs::read(stage.path("log")).unwrap(), b"durable and not", "others go on meanwhile");
         assert!(!syncing.is_finished());
         stage.cut_power(1, PowerLoss::Everything);
-        // It may not have begun before: then there was no power for it.
+        // If the sync starts only after the cut, it fails for lack of power.
         assert_eq!(errno(syncing.join().unwrap()), EIO);
         stage.undo(1);
         stage.undo(0);
@@ -416,7 +417,7 @@ fn a_power_cut_does_not_undo_a_restart_on_other_data() {
         File::open(&stage.directory).unwrap().sync_all().unwrap();
         stage.nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         write_durably(&log, b"new");
-        // The copy is there after a loss of power, and so is what is put back.
+        // Both the copy and the restored data survive a power cut.
         stage.cut_power(1, PowerLoss::Everything);
         stage.undo(1);
         assert_eq!(std::fs::read(&log).unwrap(), b"new");

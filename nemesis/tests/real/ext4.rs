@@ -1,4 +1,4 @@
-//! A real file system that loses power, seen by a program that reads and writes files on it; and what is left of it.
+//! Power cuts on a real ext4, as observed by a program that reads and writes files, and their cleanup.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
@@ -18,7 +18,7 @@ use crate::namespaces::{inside_namespaces_of_root, loop_files, role, test_of, wa
 
 const EIO: i32 = 5;
 
-/// Runs `body`, a closure in the test, on a node with an ext4; neither a mount nor a loop device is left afterwards.
+/// Runs `body` on a node with ext4, and asserts that no mount or loop device remains.
 fn on_an_ext4(body: impl FnOnce(&mut Stage<'_>)) {
     inside_namespaces_of_root(test_of(&body), || stage(DiskKind::Ext4, idle_daemon, body));
 }
@@ -47,7 +47,7 @@ fn ext4_loses_what_was_not_synced_and_only_the_process_of_the_node_is_killed() {
     });
 }
 
-/// Is a daemon that appends to a log and syncs it, again and again, and says each time up to where, elsewhere.
+/// A daemon that appends to a log, syncs it, and reports the synced length outside the disk, forever.
 pub fn write_without_end(directory: &Path) {
     let log = OpenOptions::new().create(true).append(true).open(directory.join("disk/log")).unwrap();
     let last_synced = File::create(directory.join("told")).unwrap();
@@ -80,13 +80,13 @@ fn acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync() {
                 let report = stage.cut_power(2 * round, PowerLoss::Everything);
                 let last_synced = last_synced(stage);
                 assert!(lost(&report).bytes <= 4096, "no more than one write was not synced: {report:?}");
-                // So that it is not started before this has looked.
+                // Keep the daemon down until the log has been inspected.
                 let kill = Fault::Kill { target: vec!["n1".to_owned()] };
                 stage.nemesis.apply(2 * round + 1, kill).unwrap();
                 stage.undo(2 * round);
                 let left = std::fs::read(stage.path("log")).unwrap();
                 assert!(left.iter().all(|byte| *byte == 7));
-                // Of the last one perhaps nobody was told.
+                // The last sync may not have been reported.
                 assert!(
                     (last_synced..=last_synced + 4096).contains(&(left.len() as u64)),
                     "{last_synced} told, {} left",

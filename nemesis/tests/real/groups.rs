@@ -1,6 +1,5 @@
-//! Control groups of either version: the engine over a node whose control groups are directories, so that both
-//! versions can be had on any machine. The shell commands are the very ones; of the kernel there is only what moves a process,
-//! and makes and removes the files of a group.
+//! Memory faults with cgroup v1 and v2, on a host whose cgroups are plain directories, so that both can be tested on any machine.
+//! The shell commands are the real ones; only the kernel's side is faked.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -25,7 +24,7 @@ const PATIENCE: Patience =
 
 const DAEMON: ProcessIdentity = ProcessIdentity { pid: 7, start_ticks: 9 };
 
-/// The node `n1` with a daemon that has no body.
+/// The node `n1` with a fake daemon.
 struct GroupHost {
     directory: TempDir,
     by: LimitMechanism,
@@ -33,7 +32,7 @@ struct GroupHost {
 }
 
 impl GroupHost {
-    /// In a hierarchy of this version with this controller, the daemon in the group `app` of it.
+    /// Creates a hierarchy of this version with this controller. The daemon is in its cgroup `app`.
     fn new(by: LimitMechanism, controller: &str) -> Arc<GroupHost> {
         let host = GroupHost { directory: tempfile::tempdir().unwrap(), by, is_alive: AtomicBool::new(true) };
         for (group, process) in [("groups", ""), ("groups/app", "7")] {
@@ -67,9 +66,9 @@ impl GroupHost {
         self.directory.path().join(above).join("labrys-groups-n1-7-9")
     }
 
-    /// The kernel has killed the daemon for want of memory, or somebody else has.
-    fn ends(&self, for_want_of_memory: bool) {
-        if for_want_of_memory {
+    /// Simulates the daemon's death, by an OOM kill or otherwise.
+    fn ends(&self, is_oom_kill: bool) {
+        if is_oom_kill {
             let v2 = self.by == LimitMechanism::CgroupV2;
             let file = self.made().join(if v2 { "memory.events" } else { "memory.oom_control" });
             std::fs::write(file, "max 0\noom_kill 1").unwrap();
@@ -77,7 +76,7 @@ impl GroupHost {
         self.is_alive.store(false, Ordering::Relaxed);
     }
 
-    /// What the kernel says of the process and of its control groups.
+    /// Fakes the kernel's files about the process and its cgroups.
     fn read(&self, path: &str) -> Option<String> {
         let place = self.directory.path().join("groups");
         let v2 = self.by == LimitMechanism::CgroupV2;
@@ -94,7 +93,7 @@ impl GroupHost {
     }
 }
 
-/// The files that a group of either version has from its beginning.
+/// The initial files of a cgroup of either version.
 const FILES: [(&str, &str); 8] = [
     ("cgroup.procs", ""),
     ("memory.max", "max"),
@@ -106,7 +105,7 @@ const FILES: [(&str, &str); 8] = [
     ("memory.oom_control", "oom_kill 0"),
 ];
 
-/// A group's files go with it.
+/// Removing a cgroup removes its files.
 const RMDIR: &str = "rmdir() { rm -r -- \"$2\"; }; ";
 
 impl Host for GroupHost {
@@ -182,7 +181,7 @@ fn the_last_memory_fault_moves_the_process_back_and_removes_its_cgroup() {
         let mut engine = host.engine();
         engine.apply(1, short_of_memory()).unwrap();
         engine.apply(2, short_of_memory()).unwrap();
-        // It has moved; the kernel would have taken it out there.
+        // The kernel would have removed the process from its old cgroup.
         std::fs::write(host.app().join("cgroup.procs"), "").unwrap();
         assert_eq!(processes(host.made()), "7\n", "{by:?}");
         engine.undo(1).unwrap();
@@ -196,12 +195,12 @@ fn the_last_memory_fault_moves_the_process_back_and_removes_its_cgroup() {
 fn no_cgroup_is_made_where_the_one_above_does_not_limit_memory() {
     let host = GroupHost::new(LimitMechanism::CgroupV2, "cpu");
     let error = host.engine().apply(1, short_of_memory()).unwrap_err().to_string();
-    // Its resource limits are asked for instead.
+    // The injector falls back to rlimits.
     assert!(error.contains("its limits are unknown") && !host.made().exists(), "{error}");
 }
 
-/// The lines about the daemon, and whether its end is forgiven that was noticed at that time.
-fn is_forgiven(host: &GroupHost, ended_unix_ms: u64) -> bool {
+/// Returns whether the memory log excuses an exit of the daemon at this time.
+fn is_excused(host: &GroupHost, ended_unix_ms: u64) -> bool {
     let text = std::fs::read_to_string(pressed_file(host.directory.path())).unwrap();
     let lines: Vec<PressedProcess> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     may_end_of_memory(&lines, host, DAEMON, Some(ended_unix_ms))
@@ -216,16 +215,16 @@ const FAR_FUTURE_UNIX_MS: u64 = 1 << 50;
 #[test]
 fn an_exit_is_attributed_to_the_memory_limit_only_if_the_kernel_killed_the_process() {
     for by in BOTH {
-        for for_want_of_memory in [true, false] {
+        for is_oom_kill in [true, false] {
             let host = GroupHost::new(by, "memory");
             let mut engine = host.engine();
             engine.apply(1, short_of_memory()).unwrap();
-            host.ends(for_want_of_memory);
-            assert_eq!(is_forgiven(&host, 1), for_want_of_memory, "{by:?}: as long as the fault lasts");
+            host.ends(is_oom_kill);
+            assert_eq!(is_excused(&host, 1), is_oom_kill, "{by:?}: as long as the fault lasts");
             let report = engine.undo(1).unwrap();
-            assert_eq!(has_ended_of_memory(&report), for_want_of_memory, "{by:?}: {report:?}");
-            assert_eq!(report.evidence.took_effect, for_want_of_memory, "{by:?}: {report:?}");
-            assert_eq!(is_forgiven(&host, 1), for_want_of_memory, "{by:?}: afterwards");
+            assert_eq!(has_ended_of_memory(&report), is_oom_kill, "{by:?}: {report:?}");
+            assert_eq!(report.evidence.took_effect, is_oom_kill, "{by:?}: {report:?}");
+            assert_eq!(is_excused(&host, 1), is_oom_kill, "{by:?}: afterwards");
         }
     }
 }
@@ -237,9 +236,9 @@ fn an_exit_after_the_memory_fault_is_not_attributed_to_it() {
     engine.apply(1, short_of_memory()).unwrap();
     let events = host.made().join("memory.events");
     std::fs::write(events, "max 3\noom 0\noom_kill 0").unwrap();
-    assert!(is_forgiven(&host, FAR_FUTURE_UNIX_MS), "as long as it lasts");
+    assert!(is_excused(&host, FAR_FUTURE_UNIX_MS), "as long as it lasts");
     let report = engine.undo(1).unwrap();
     assert!(report.evidence.took_effect && !has_ended_of_memory(&report), "{report:?}");
-    assert!(is_forgiven(&host, 1), "it was noticed before the fault was undone");
-    assert!(!is_forgiven(&host, FAR_FUTURE_UNIX_MS));
+    assert!(is_excused(&host, 1), "it was noticed before the fault was undone");
+    assert!(!is_excused(&host, FAR_FUTURE_UNIX_MS));
 }

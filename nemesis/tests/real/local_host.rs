@@ -1,4 +1,4 @@
-//! A host of this machine, in a network namespace of its own or in that of the test.
+//! A local host, in its own network namespace or in the test's.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -19,7 +19,7 @@ pub struct LocalHost {
     pub address: IpAddr,
     /// A process in the network namespace; `None` for the caller's own.
     pub namespace_of: Option<u32>,
-    /// Where the identity of the daemon is kept, so that other processes know it.
+    /// The directory of the file that shares the daemon's identity with other processes.
     pub directory: PathBuf,
 }
 
@@ -141,7 +141,7 @@ impl Host for LocalHost {
     }
 }
 
-/// A daemon that does nothing, for as long as any test could take.
+/// Returns a daemon that sleeps for longer than any test.
 pub fn idle_daemon(directory: &Path) -> DaemonSpec {
     DaemonSpec {
         program: PathBuf::from("sleep"),

@@ -1,4 +1,4 @@
-//! Running a test inside new namespaces, a second network namespace in them, this program in other roles, and waiting for conditions.
+//! Helpers: re-executing a test in new namespaces, a second network namespace, helper roles of this binary, and polling.
 
 use std::io::Write as _;
 use std::net::IpAddr;
@@ -13,10 +13,10 @@ use crate::bench::{self, Nemesis};
 use crate::local_host::LocalHost;
 use crate::{ext4, survival};
 
-/// Set in processes that are this program again: which of [`ROLES`] they have.
+/// Environment variable that selects one of [`ROLES`] in a re-executed process.
 const ROLE: &str = "LABRYS_TEST_ROLE";
 
-/// What this program can be but a test, with the argument that it is started with.
+/// The helper processes that this binary can act as. Each takes one argument.
 const ROLES: [(&str, fn(&str)); 5] = [
     ("disk", |file| run_disk(Path::new(file)).unwrap()),
     ("packets", |file| hold_packets(Path::new(file)).unwrap()),
@@ -25,7 +25,7 @@ const ROLES: [(&str, fn(&str)); 5] = [
     ("nemesis", survival::be_the_nemesis),
 ];
 
-/// How this program is started in a role; an argument is added. What a test prints goes nowhere.
+/// Returns the command line of a role; the caller appends its argument. The test runner's output is discarded.
 pub fn role(name: &str) -> Vec<String> {
     let program = std::env::current_exe().unwrap();
     let command = format!(
@@ -35,7 +35,7 @@ pub fn role(name: &str) -> Vec<String> {
     ["sh".to_owned(), "-c".to_owned(), command].into()
 }
 
-/// No test, but where a process in a role begins.
+/// Not a real test: the entry point of a process in a role.
 #[test]
 fn this_is_a_role() {
     if let Ok(name) = std::env::var(ROLE) {
@@ -44,7 +44,7 @@ fn this_is_a_role() {
     }
 }
 
-/// Set in the process that runs inside the namespaces: a file that it removes, or there was no such test.
+/// Set inside the namespaces. Names a file that the test removes, to prove that it ran.
 const INSIDE: &str = "LABRYS_TEST_INSIDE_NAMESPACES";
 
 const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -56,7 +56,7 @@ const PROBE: &str = "iptables-save -t filter >/dev/null && ip link add probe0 ty
 const EXT4_PROBE: &str = "d=$(mktemp -d) && truncate -s 8M $d/image && PATH=$PATH:/usr/sbin:/sbin && mkfs.ext4 -q -F $d/image && \
     mkdir $d/mount && mount -t ext4 -o loop $d/image $d/mount && umount $d/mount && rm -r $d";
 
-/// The name of the test, with its module, in which a closure is.
+/// Returns the path of the test in which a closure is defined.
 pub fn test_of<F>(_closure: &F) -> &'static str {
     let path = std::any::type_name::<F>().trim_end_matches("::{{closure}}");
     path.split_once("::").map_or(path, |(_, test)| test)
@@ -98,7 +98,7 @@ pub fn inside_namespaces_of_root(name: &str, body: impl FnOnce()) {
     wait_for("the loop devices to be free", || loop_files(directory.path()).is_empty().then_some(()));
 }
 
-/// The files below a directory that are the disks of loop devices.
+/// Returns the files below a directory that back loop devices.
 pub fn loop_files(directory: &Path) -> Vec<String> {
     let devices = std::fs::read_dir("/sys/block").unwrap().map(|device| device.unwrap().path());
     let files = devices.filter_map(|device| std::fs::read_to_string(device.join("loop/backing_file")).ok());
@@ -130,13 +130,13 @@ fn works(unshare: &mut Command, probe: &str) -> bool {
     probe.is_ok_and(|status| status.success())
 }
 
-/// With a user namespace of our own, as an ordinary user must, or as root without one.
+/// Returns an `unshare` command that works here, with or without a user namespace.
 fn working_unshare() -> Option<Command> {
     let users: [&[&str]; 2] = [&["--user", "--map-root-user"], &[]];
     users.into_iter().find(|user| works(&mut unshare(user), PROBE)).map(unshare)
 }
 
-/// Two hosts: `n1` in this process's network namespace, `n2` in another, joined by a pair of virtual links.
+/// Two hosts joined by a veth pair: `n1` in this process's network namespace, `n2` in another.
 pub struct TwoHosts {
     pub directory: TempDir,
     pub first: LocalHost,
@@ -145,7 +145,7 @@ pub struct TwoHosts {
 }
 
 impl TwoHosts {
-    /// With addresses of version 4, or else 6. Call inside namespaces, once.
+    /// Creates the hosts with IPv4 or IPv6 addresses. Call it once, inside namespaces.
     pub fn new(version_6: bool) -> TwoHosts {
         let directory = tempfile::tempdir().unwrap();
         let (first, second) = if version_6 { ("fd77::1", "fd77::2") } else { ("10.77.0.1", "10.77.0.2") };
@@ -179,7 +179,7 @@ impl TwoHosts {
         hosts
     }
 
-    /// Runs `body` with a nemesis of both.
+    /// Runs `body` with a nemesis for both hosts.
     pub fn with_nemesis(&self, body: impl FnOnce(&mut Nemesis)) {
         let hosts = [self.first.clone(), self.second.clone()];
         bench::with_nemesis(&bench::config(self.directory.path(), &hosts), &hosts, body);
@@ -197,7 +197,7 @@ fn ip(host: &LocalHost, arguments: &[&str]) {
     labrys_nemesis::Host::run(host, "ip", arguments).unwrap();
 }
 
-/// Looks until there is something to see; fails the test after a time that is far beyond what it can take.
+/// Polls until `condition` returns a value. Fails the test after a generous timeout.
 pub fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {

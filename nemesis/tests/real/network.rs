@@ -1,4 +1,4 @@
-//! Link faults, seen from the packets: what is asserted is what arrives, how often and in which order.
+//! Network faults, checked by which packets arrive, how often and in which order.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -14,12 +14,12 @@ use crate::local_host::LocalHost;
 use crate::namespaces::{TwoHosts, inside_namespaces, skip, test_of, wait_for};
 use crate::partition::{in_network_of, receive, send, udp_socket_on};
 
-/// Runs `body`, a closure in the test, on two hosts inside namespaces.
+/// Runs `body` on two hosts inside namespaces.
 pub fn on_two_hosts(body: impl FnOnce(&TwoHosts)) {
     on_two_hosts_of(false, body);
 }
 
-/// The same with addresses of version 6, or of version 4.
+/// Like [`on_two_hosts`], with a choice of IP version.
 pub fn on_two_hosts_of(version_6: bool, body: impl FnOnce(&TwoHosts)) {
     in_test(test_of(&body), version_6, body);
 }
@@ -40,7 +40,7 @@ fn in_test(name: &str, version_6: bool, body: impl FnOnce(&TwoHosts)) {
     });
 }
 
-/// Runs `body`, a closure in the test, with a nemesis and a socket on each of two hosts. Afterwards packets arrive as they should.
+/// Runs `body` with a nemesis and a socket on each of two hosts, and asserts that delivery is normal afterwards.
 fn with_sockets(body: impl FnOnce(&TwoHosts, &UdpSocket, &UdpSocket, &mut Nemesis)) {
     in_test(test_of(&body), false, |hosts| {
         let (first, second) = (udp_socket_on(&hosts.first), udp_socket_on(&hosts.second));
@@ -50,7 +50,7 @@ fn with_sockets(body: impl FnOnce(&TwoHosts, &UdpSocket, &UdpSocket, &mut Nemesi
     });
 }
 
-/// No rule, no queue, no process, no commands.
+/// Asserts that no rule, queue, process or command file remains.
 fn assert_no_trace(host: &LocalHost) {
     for (save, table) in [
         ("iptables-save", "filter"),
@@ -71,15 +71,15 @@ fn assert_no_trace(host: &LocalHost) {
 }
 
 fn queues_of(host: &LocalHost) -> Vec<String> {
-    // Where the kernel has not made any yet, there is no such file.
+    // The file is missing until the kernel has had a queue.
     let listed = host.run("cat", &["/proc/self/net/netfilter/nfnetlink_queue"]);
     listed.map(|listed| listed.lines().map(str::to_owned).collect()).unwrap_or_default()
 }
 
-/// The processes of this test that hold a host's packets.
+/// Returns the pids of a host's packet processes.
 fn holders_of(host: &LocalHost) -> Vec<i32> {
     let directory = host.directory.to_str().unwrap();
-    // Of the two the one that waits for the other is not there: `setsid` and `env` become what they start.
+    // `setsid` and `env` exec the program, so each helper is one process.
     processes_with(|word| word.starts_with(directory))
 }
 
@@ -87,7 +87,7 @@ fn fault(fault: LinkFault) -> Fault<Nodes> {
     Fault::Network { target: vec!["n2".to_owned()], fault }
 }
 
-/// What the rules have done to packets on the way to `n2`, and to how many.
+/// Returns the counters of the rules for packets to `n2`, by action.
 fn counted(report: &FaultReport) -> BTreeMap<&str, u64> {
     let mut counted = BTreeMap::new();
     for seen in report.evidence.details.iter().filter(|seen| seen.node == "n2") {
@@ -109,14 +109,14 @@ fn send_numbered(from: &UdpSocket, to: &UdpSocket, count: u32) {
     }
 }
 
-/// What arrives until a packet that the receiver sent to itself: that one is not affected, and comes after all that were there.
+/// Receives packets up to a marker that the receiver sends to itself, which no fault affects.
 fn received(socket: &UdpSocket) -> Vec<u32> {
     send(socket, socket, "end");
     let texts = std::iter::repeat_with(|| receive(socket)).take_while(|text| text != "end");
     texts.map(|text| text.parse().unwrap()).collect()
 }
 
-/// So many packets that arrive, in whatever order.
+/// Receives `count` packets and sorts them.
 fn sorted(socket: &UdpSocket, count: usize) -> Vec<u32> {
     let mut arrived: Vec<u32> = (0..count).map(|_| receive(socket).parse().unwrap()).collect();
     arrived.sort_unstable();
@@ -137,7 +137,7 @@ fn messages_are_lost_by_chance_and_what_does_not_arrive_has_been_counted() {
         let report = nemesis.undo(0).unwrap();
         assert!(report.evidence.took_effect);
         assert_eq!(counted(&report), BTreeMap::from([("dropped", 200 - arrived)]));
-        // Ten standard deviations from half of them.
+        // Ten standard deviations around the mean.
         assert!((30..=170).contains(&arrived), "{arrived}");
     });
 }
@@ -179,7 +179,7 @@ fn some_messages_are_reordered_and_only_those_were_held_back() {
     });
 }
 
-/// What the kernel of a host counts of a protocol: `Udp`, `InCsumErrors`.
+/// Reads a host's SNMP counter, e.g. `Udp`, `InCsumErrors`.
 fn counter(host: &LocalHost, protocol: &str, name: &str) -> u64 {
     let table = host.run("cat", &["/proc/self/net/snmp"]).unwrap();
     let mut lines = table.lines().filter(|line| line.split(':').next() == Some(protocol));
@@ -194,15 +194,14 @@ fn corrupted_packets_are_seen_by_the_receivers_kernel_and_never_by_the_receiver(
         let half = LinkFault { corrupt_permille: 500, ..LinkFault::default() };
         nemesis.apply(0, fault(half)).unwrap();
         send_numbered(first, second, 100);
-        // Undoing lets go on what the process has.
+        // Undo releases the held packets.
         let report = nemesis.undo(0).unwrap();
         let arrived = received(second);
         let corrupted = counted(&report).get("corrupted").copied().unwrap_or(0);
         assert!(report.evidence.took_effect && corrupted > 0);
         assert_eq!(arrived.len() as u64 + corrupted, 100, "{arrived:?}");
         assert!(arrived.iter().all(|number| *number < 100), "{arrived:?}");
-        // A flipped bit of the length is another error than one of the checksum; and some kernels drop a packet that comes out of a queue with
-        // another content before UDP sees it.
+        // A flipped length bit is not counted as a checksum error, and some kernels drop a modified packet before it reaches UDP.
         let count = |protocol, name| counter(&hosts.second, protocol, name);
         let refused =
             count("Udp", "InCsumErrors") + count("Ip", "InReceives").abs_diff(count("Ip", "InDelivers"));
@@ -213,7 +212,7 @@ fn corrupted_packets_are_seen_by_the_receivers_kernel_and_never_by_the_receiver(
 #[test]
 fn limited_bandwidth_delivers_in_order_and_drops_what_would_wait_too_long() {
     with_sockets(|_, first, second, nemesis| {
-        // A packet takes a second, and only the one that finds the line free, or nearly so, may wait.
+        // Each packet takes a second, so only one fits into the backlog.
         let narrow = LinkFault { bandwidth_kbit: 8, ..LinkFault::default() };
         nemesis.apply(0, fault(narrow)).unwrap();
         for number in 0..40 {
@@ -250,7 +249,7 @@ fn every_message(hosts: &TwoHosts) {
         (outgoing, listener.accept().unwrap().0)
     };
     let once: Vec<u32> = (0..20).collect();
-    // So that each knows where the other is: what asks for that would be affected as well.
+    // Fill the neighbour caches first, because the fault could affect address resolution too.
     for (from, to) in [(&first, &second), (&second, &first)] {
         send(from, to, "before");
         assert_eq!(receive(to), "before");
@@ -327,7 +326,7 @@ fn every_link_fault_is_healed_from_the_journal_alone() {
             };
             nemesis.apply(0, fault(all)).unwrap();
             assert_eq!(holders_of(&hosts.first).len(), 1);
-            // The nemesis itself has its journal open: this is what another process would find if it had died.
+            // The journal is locked, so heal from a copy, as if the nemesis had died.
             let copy = hosts.directory.path().join("copy.jsonl");
             std::fs::copy(hosts.directory.path().join("journal.jsonl"), &copy).unwrap();
             let both = as_hosts(&[hosts.first.clone(), hosts.second.clone()]);

@@ -1,4 +1,4 @@
-//! A partition, seen from the packets.
+//! Partitions, checked by which packets arrive.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -14,7 +14,7 @@ use crate::network::{on_two_hosts, on_two_hosts_of};
 /// Far longer than a packet takes between two namespaces.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Does `work` in a thread that is in the host's network namespace. Sockets that it makes stay there.
+/// Runs `work` on a thread in the host's network namespace. Its sockets stay in that namespace.
 pub fn in_network_of<T: Send>(host: &LocalHost, work: impl FnOnce() -> T + Send) -> T {
     let enter_and_work = || {
         if let Some(pid) = host.namespace_of {
@@ -48,14 +48,14 @@ fn assert_nothing_has_arrived(socket: &UdpSocket) {
     socket.set_nonblocking(false).unwrap();
 }
 
-/// How many packets the rules of a fault have dropped on a host by now.
+/// Returns the number of packets that a fault's rules have dropped on a host.
 fn dropped_on(host: &LocalHost, save: &str, comment: &str) -> u64 {
     let saved = host.run(save, &["-c"]).unwrap();
     let rules = saved.lines().filter(|line| line.split(' ').any(|word| word.trim_matches('"') == comment));
     rules.map(|line| line[1..line.find(':').unwrap()].parse::<u64>().unwrap()).sum()
 }
 
-/// The whole packet filter, without what changes by itself.
+/// Returns the whole packet filter, without its volatile parts.
 fn filter_of(host: &LocalHost, save: &str) -> Vec<String> {
     let saved = host.run(save, &["-t", "filter"]).unwrap();
     saved
@@ -85,7 +85,7 @@ fn check_udp(hosts: &TwoHosts, save: &str, tables: &str) {
     let (first, second) = (udp_socket_on(&hosts.first), udp_socket_on(&hosts.second));
     send(&first, &second, "before");
     assert_eq!(receive(&second), "before");
-    // Somebody's firewall lets all of this in, before any rule that comes after it.
+    // A third-party rule that accepts all of this traffic.
     hosts.second.run(tables, &["-A", "INPUT", "-p", "udp", "-j", "ACCEPT"]).unwrap();
     let filters_before = [filter_of(&hosts.first, save), filter_of(&hosts.second, save)];
 
@@ -95,7 +95,7 @@ fn check_udp(hosts: &TwoHosts, save: &str, tables: &str) {
         for _ in 0..3 {
             send(&first, &second, "lost");
         }
-        // A packet counts as lost when it has been seen to be dropped, not when it has not been seen for a while.
+        // Wait for the drop counter rather than for the absence of packets.
         wait_for("three dropped packets", || {
             (dropped_on(&hosts.second, save, "labrys-real-test-0") == 3).then_some(())
         });
@@ -121,8 +121,8 @@ fn check_udp(hosts: &TwoHosts, save: &str, tables: &str) {
 
 #[test]
 fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send() {
-    /// Far more than what a sender may have under way without an acknowledgement.
-    const SPEECH_BYTES: usize = 32 << 20;
+    /// Far more than a sender may have in flight without an acknowledgement.
+    const TRANSFER_BYTES: usize = 32 << 20;
     on_two_hosts(|hosts| {
         let listener = in_network_of(&hosts.second, || TcpListener::bind((hosts.second.address, 0)).unwrap());
         let address = listener.local_addr().unwrap();
@@ -138,8 +138,8 @@ fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send
             second.set_write_timeout(Some(PATIENCE)).unwrap();
             first.write_all(b"unheard").unwrap();
             std::thread::scope(|threads| {
-                threads.spawn(|| second.write_all(&vec![7; SPEECH_BYTES]).unwrap());
-                let mut received = vec![0; SPEECH_BYTES];
+                threads.spawn(|| second.write_all(&vec![7; TRANSFER_BYTES]).unwrap());
+                let mut received = vec![0; TRANSFER_BYTES];
                 first.read_exact(&mut received).unwrap();
                 assert!(received.iter().all(|byte| *byte == 7));
             });
@@ -155,7 +155,7 @@ fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send
     });
 }
 
-/// A machine that is short of a processor or of memory loses packets, and then says which it has instead of merely how far it has got.
+/// Drops every tenth packet, as an overloaded machine might, to provoke selective acknowledgements.
 fn lose_each_tenth(host: &LocalHost) {
     let each_tenth = ["-m", "statistic", "--mode", "nth", "--every", "10", "--packet", "5"];
     host.run("iptables", &[&["-A", "INPUT", "-p", "tcp"], &each_tenth[..], &["-j", "DROP"]].concat())

@@ -15,7 +15,7 @@ use crate::bench::{Bench, effects, processes_with};
 use crate::local_host::{idle_daemon, stat_of};
 use crate::namespaces::{inside_namespaces, skip, test_of, wait_for};
 
-/// What the daemon does: as much as it can, or nothing until there is a file `go` and then it grows.
+/// Daemons: a busy loop, and one that allocates without bound once the file `go` exists.
 const BUSY: &str = "while :; do :; done";
 const GROWING: &str = "while [ ! -e go ]; do sleep 0.01; done; x=0123456789abcdef; while :; do x=$x$x; done";
 
@@ -35,7 +35,7 @@ fn with_and_without_groups(body: impl Fn(&Bench, bool)) {
     });
 }
 
-/// Runs `body`, a closure in the test, on a node whose processor is taken.
+/// Runs `body` on a node with a busy daemon.
 fn with_busy_process(body: impl Fn(&Bench)) {
     inside_namespaces(test_of(&body), || run(BUSY, body));
 }
@@ -60,7 +60,7 @@ fn run(script: &str, body: impl FnOnce(&Bench)) {
 }
 
 impl Bench {
-    /// The control groups of this run, wherever they are.
+    /// Returns this run's cgroups.
     fn groups(&self) -> Vec<PathBuf> {
         let mut found = Vec::new();
         let mut directories = vec![PathBuf::from("/sys/fs/cgroup")];
@@ -81,7 +81,7 @@ impl Bench {
         processes_with(|word| word.contains(&directory) && word.contains("processor-"))
     }
 
-    /// Field 14 and 15 of `/proc/PID/stat`, in ticks of 10 ms.
+    /// Returns the daemon's CPU time: fields 14 and 15 of `/proc/PID/stat`, in ticks of 10 ms.
     fn used_ticks(&self) -> u64 {
         let text = std::fs::read_to_string(format!("/proc/{}/stat", self.daemon().pid)).unwrap();
         let fields: Vec<u64> = text[text.rfind(')').unwrap()..]
@@ -93,14 +93,14 @@ impl Bench {
         fields.iter().sum()
     }
 
-    /// Waits until the daemon has used so much more.
+    /// Waits until the daemon has used `ticks` more CPU time.
     fn uses(&self, ticks: u64) {
         let wanted = self.used_ticks() + ticks;
         wait_for("the daemon to use its processor", || (self.used_ticks() >= wanted).then_some(()));
     }
 }
 
-/// One for each test: control groups are in no namespace, and tests are run at the same time.
+/// Returns a tag that is unique to the test: cgroups are not namespaced, and tests run concurrently.
 fn run_tag() -> String {
     let namespace = std::fs::read_link("/proc/self/ns/pid").unwrap();
     let number = namespace.to_string_lossy().chars().filter(char::is_ascii_digit).collect::<String>();
@@ -119,7 +119,7 @@ fn paused() -> Fault<Nodes> {
     Fault::Pause { target: vec!["n1".to_owned()] }
 }
 
-/// How often it was kept from running, what it used, and within which time.
+/// Returns the number of stops, the CPU time used, and the elapsed time.
 fn throttled(report: &FaultReport) -> (u64, u64, u64) {
     let throttled = effects(report).into_iter().find_map(|effect| match effect {
         Effect::CpuThrottled { times, used_ms, within_ms, .. } => Some((*times, *used_ms, *within_ms)),
@@ -140,7 +140,7 @@ fn a_busy_process_gets_its_share_of_a_cpu_and_all_of_it_again_afterwards() {
             let report = nemesis.undo(0).unwrap();
             assert!(report.evidence.took_effect, "{report:?}");
             let (times, used_ms, within_ms) = throttled(&report);
-            // A tenth; half of the time is what no quota that holds would give, however busy this machine is.
+            // The share is a tenth. A working limit stays below half, however busy the machine is.
             assert!(times > 0 && used_ms * 2 < within_ms, "{times} {used_ms} {within_ms}");
             assert_eq!(bench.cpu_limiters(), Vec::<i32>::new());
             bench.uses(5);
@@ -179,7 +179,7 @@ fn a_process_with_a_pause_and_a_cpu_limit_goes_on_when_both_have_ended() {
             nemesis.apply(0, cpu(10)).unwrap();
             nemesis.apply(1, paused()).unwrap();
             let before = bench.used_ticks();
-            // Commands are taken in turn, so the CPU limiter has read them many times by then.
+            // Each command is acknowledged, so the limiter has run many times by the end.
             for id in 2..12 {
                 nemesis.apply(id, cpu(20)).unwrap();
             }
@@ -224,7 +224,7 @@ fn a_cpu_limit_is_undone_from_the_journal_alone_even_if_its_process_was_killed()
             assert_eq!(bench.heal(&journal), 1);
             bench.uses(5);
             assert_eq!(bench.heal(&journal), 0);
-            // The nemesis lives after all, and finds nothing left to do.
+            // The nemesis is still alive, and finds nothing left to undo.
             nemesis.undo(0).unwrap();
             bench.uses(5);
         });
@@ -283,7 +283,7 @@ fn a_process_within_its_memory_limit_goes_on_and_the_limit_is_removed_afterwards
 #[test]
 fn a_process_gets_back_the_limits_with_which_it_was_started() {
     let bench = Bench::running(|place| {
-        // Not those of this test, which other processes on the node would have.
+        // A limit that differs from the node's default.
         let script = "ulimit -S -n 512; exec sleep 3600".to_owned();
         DaemonSpec { program: "sh".into(), args: vec!["-c".to_owned(), script], ..idle_daemon(place) }
     });

@@ -1,4 +1,4 @@
-//! Restarts on other data, seen from the directory of a daemon that writes.
+//! Restart faults, checked by the data directory of a daemon that writes.
 
 use std::path::{Path, PathBuf};
 
@@ -8,12 +8,11 @@ use crate::bench::{Bench, effects};
 use crate::local_host::{LocalHost, idle_daemon};
 use crate::namespaces::wait_for;
 
-/// Notes that it was started, and counts on from what it finds, by the length of a file. It writes itself: no child of it goes on to
-/// write when it has been killed.
+/// A daemon that logs its start and counts by appending to a file. It uses no child process, so writes stop when it is killed.
 const COUNTING: &str = "mkdir -p data/below; echo start >> starts; \
     while :; do echo >> data/below/count; sleep 0.002; done";
 
-/// A node whose daemon counts in its data directory, which is said to be there.
+/// Starts the counting daemon, with the given `data_directory` in its specification.
 fn counting(data_directory: impl FnOnce(&Path) -> Option<PathBuf>) -> Bench {
     let bench = Bench::running(|place| {
         let args = vec!["-c".to_owned(), format!("cd '{}'; {COUNTING}", place.display())];
@@ -29,13 +28,13 @@ impl Bench {
         Some(std::fs::metadata(self.host.directory.join("data/below/count")).ok()?.len())
     }
 
-    /// Waits until it has counted further, and says how far.
+    /// Waits until the count has grown, and returns it.
     fn counts(&self) -> u64 {
         let before = self.count().unwrap_or(0);
         wait_for("the daemon to count", || self.count().filter(|count| *count > before + 5))
     }
 
-    /// Something in the data directory that no daemon makes.
+    /// Creates a marker file in the data directory.
     fn mark(&self) -> PathBuf {
         let mark = self.host.directory.join("data/mark");
         std::fs::write(&mark, "").unwrap();
@@ -46,7 +45,7 @@ impl Bench {
         std::fs::read_to_string(self.host.directory.join("starts")).unwrap().lines().count()
     }
 
-    /// What is beside the data directory of ours.
+    /// Returns the nemesis's copies next to the data directory.
     fn copies(&self) -> Vec<String> {
         let names = std::fs::read_dir(&self.host.directory).unwrap();
         let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -62,7 +61,7 @@ fn restart(data: RestartData) -> Fault<Nodes> {
     Fault::Restart { target: vec!["n1".to_owned()], data }
 }
 
-/// What is told in words of a node's data.
+/// Returns the report's free-text observations.
 fn told(report: &FaultReport) -> Vec<&str> {
     let words = effects(report).into_iter().filter_map(|effect| match effect {
         Effect::Other { words, .. } => Some(words.as_str()),
@@ -100,7 +99,7 @@ fn a_node_on_stale_data_continues_from_the_beginning_of_the_fault() {
         let report = nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         assert!(!report.evidence.took_effect && bench.copies().len() == 1, "{report:?}");
         assert_eq!((bench.state(), bench.starts()), (ProcessState::Running, 1), "it goes on");
-        // Far enough that counting on from the copy does not reach it before it is looked at.
+        // Far enough that a daemon restarted on the copy cannot catch up before the check.
         wait_for("it to count far", || (bench.count()? > before + 50).then_some(()));
         nemesis.apply(1, Fault::Kill { target: vec!["n1".to_owned()] }).unwrap();
         let last = bench.count().unwrap();
@@ -147,13 +146,13 @@ fn heal_removes_the_copy_and_leaves_the_data_unless_it_was_being_restored() {
 
         nemesis.apply(1, restart(RestartData::Stale)).unwrap();
         let journal = bench.kept_journal("second.jsonl");
-        // As the nemesis leaves it that dies while it empties the directory.
+        // Simulate a nemesis that died while emptying the directory.
         let copy = bench.host.directory.join(&bench.copies()[0]);
         let old = std::fs::metadata(copy.join("below/count")).unwrap().len();
         std::fs::rename(&copy, bench.host.directory.join("data.labrys-put-back-real-test-1")).unwrap();
         nemesis.apply(2, Fault::Kill { target: vec!["n1".to_owned()] }).unwrap();
         std::fs::remove_dir_all(bench.host.directory.join("data/below")).unwrap();
-        // It does not know of the kill, and starts it.
+        // The journal does not know about the kill; heal restarts the daemon.
         assert_eq!(bench.heal(&journal), 1);
         assert_eq!((bench.copies(), bench.starts()), (Vec::new(), 2));
         assert!(bench.counts() > old);
@@ -170,7 +169,7 @@ fn a_fault_that_ends_before_its_time_leaves_the_data_as_it_is() {
         nemesis.apply(0, restart(RestartData::Stale)).unwrap();
         let before = bench.counts();
         let reports = nemesis.undo_all().unwrap();
-        assert_eq!(told(&reports[0]), ["got no old data: the fault ended before its time"]);
+        assert_eq!(told(&reports[0]), ["got no old data: the fault ended early"]);
         assert!(!reports[0].evidence.took_effect, "{reports:?}");
         assert_eq!((bench.copies(), bench.starts()), (Vec::new(), 1));
         assert!(bench.counts() > before);
@@ -180,7 +179,7 @@ fn a_fault_that_ends_before_its_time_leaves_the_data_as_it_is() {
 #[test]
 fn a_restart_that_fails_on_one_node_restores_no_data_on_another() {
     let mut bench = counting(in_place);
-    // There is nothing that could be copied on the other node.
+    // The other node has no directory to copy.
     let place = bench.directory.path().join("n2");
     let other = LocalHost { name: "n2".to_owned(), directory: place.clone(), ..bench.host.clone() };
     let spec = DaemonSpec { data_directory: Some(place.join("missing")), ..idle_daemon(&place) };
@@ -191,7 +190,7 @@ fn a_restart_that_fails_on_one_node_restores_no_data_on_another() {
         let before = bench.counts();
         let nodes = vec!["n1".to_owned(), "n2".to_owned()];
         let error = nemesis.apply(0, Fault::Restart { target: nodes, data: RestartData::Stale }).unwrap_err();
-        assert!(error.to_string().contains("has been undone"), "{error}");
+        assert!(error.to_string().contains("was rolled back"), "{error}");
         assert_eq!((bench.copies(), bench.starts()), (Vec::new(), 1), "n1 was not touched");
         assert!(bench.counts() > before);
     });
@@ -224,7 +223,7 @@ fn an_emptied_node_gets_no_data_from_another_fault() {
 #[test]
 fn an_implausible_data_directory_is_refused_before_anything_is_changed() {
     for (directory, why) in [
-        (None, "not known where its daemon keeps its data"),
+        (None, "data directory is unknown"),
         (Some("/"), "not a data directory"),
         (Some("/var"), "not a data directory"),
         (Some("data/below"), "not a data directory"),

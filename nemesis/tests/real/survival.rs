@@ -1,4 +1,4 @@
-//! No signal ends a nemesis but the end of its input, which comes when whoever started it dies in whatever way.
+//! The nemesis survives signals, and exits only when its input ends, as it does when its parent dies.
 
 use std::collections::BTreeMap;
 use std::io::BufReader;
@@ -22,7 +22,7 @@ fn no_signal_ends_a_nemesis_and_the_end_of_its_input_undoes_everything() {
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).arg(serde_json::to_string(&bench.host).unwrap()).stdin(OwnedFd::from(theirs));
     let mut nemesis = command.spawn().unwrap();
-    // It has the other end of the pair.
+    // The command holds the other end of the socket pair.
     drop(command);
     let mut client = NemesisClient::new(BufReader::new(ours.try_clone().unwrap()), ours);
     client.apply(0, Fault::Pause { target: vec!["n1".to_owned()] }).unwrap();
@@ -36,7 +36,7 @@ fn no_signal_ends_a_nemesis_and_the_end_of_its_input_undoes_everything() {
     assert_eq!(bench.state(), ProcessState::Running);
 }
 
-/// Is the nemesis of a host, over its standard input, which is a socket.
+/// Runs a nemesis for one host. Its standard input is a socket.
 pub fn be_the_nemesis(host: &str) {
     let host: LocalHost = serde_json::from_str(host).unwrap();
     let hosts = [host];

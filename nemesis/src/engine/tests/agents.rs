@@ -1,4 +1,4 @@
-//! Engines that act on one node each, as agents on machines do.
+//! Engines restricted to one node, as in agents.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn only_on(bench: Bench, node: &str) -> Bench {
 }
 
 #[test]
-fn an_engine_of_one_node_leaves_the_others_to_theirs_and_knows_their_addresses() {
+fn a_restricted_engine_acts_only_on_its_node() {
     let mut bench = only_on(bench(3), "n2");
     bench.apply(1, cut(&[(1, 2), (2, 1), (3, 2)]));
     let (first, second) = (bench.host(1).address(), bench.host(2).address());

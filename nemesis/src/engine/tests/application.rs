@@ -1,11 +1,11 @@
-//! Commands over fake hosts.
+//! Application faults on fake hosts.
 
 use super::*;
 use crate::commands::{
     CommandLine, Commands, Failpoint, FailpointCommands, NodeCommand, NodeCommandName, Verify,
 };
 
-/// On the fake host `count up`, `count down` and `count show` work on a number.
+/// The fake host has a counter with the commands `count up`, `count down` and `count show`.
 fn count(what: &str) -> CommandLine {
     CommandLine(vec!["count".to_owned(), what.to_owned()])
 }
@@ -44,9 +44,9 @@ fn a_command_took_effect_if_its_verification_shows_a_change() {
     assert_eq!(effects(&report, "n1")[1], shows("0", "1"));
     assert!(report.evidence.took_effect);
     assert_eq!(report.evidence.to_string(), "command run by n1");
-    assert_eq!(effects(&report, "n2"), Vec::<Effect>::new(), "the other one was not asked");
+    assert_eq!(effects(&report, "n2"), Vec::<Effect>::new(), "n2 is not a target");
     bench.undo(0);
-    assert_eq!(bench.host(1).state().count, 1, "what is done is done");
+    assert_eq!(bench.host(1).state().count, 1, "the command has no undo");
 
     bench.host(1).state().ignores_counting = true;
     let report = bench.apply(1, snapshot_of(&[1]));
@@ -91,11 +91,11 @@ fn an_unknown_command_is_refused_before_anything_is_changed() {
     let mut bench = bench_with(command(true, true));
     let unknown = Fault::Application { target: nodes(&[2]), command: NodeCommandName::Compact };
     let failure = bench.refusal(0, unknown);
-    assert!(failure.contains("n2: apply: it is not known how to run the command `compact`"), "{failure}");
+    assert!(failure.contains("n2: apply: the system does not define the command `compact`"), "{failure}");
     assert_eq!(bench.outstanding(), Vec::<u64>::new());
 }
 
-/// On the fake host `failpoint set`, `failpoint clear` and `failpoint list` are about places that somebody passes in a test.
+/// Uses the fake host's commands `failpoint set`, `failpoint clear` and `failpoint list`.
 fn bench_with_failpoints() -> Bench {
     let line = |words: &[&str]| CommandLine(words.iter().map(|word| (*word).to_owned()).collect());
     let failpoints = FailpointCommands {
@@ -121,8 +121,8 @@ fn a_failpoint_takes_effect_if_it_is_reached_and_is_cleared_when_the_fault_ends(
     let mut bench = bench_with_failpoints();
     let report = bench.apply(0, failpoint_of(&[1], "pause 5"));
     assert_eq!(bench.host(1).failpoint("sync").as_deref(), Some("pause 5"));
-    assert_eq!(bench.host(2).failpoint("sync"), None, "the other one was not told");
-    assert!(!report.evidence.took_effect, "nobody has passed yet");
+    assert_eq!(bench.host(2).failpoint("sync"), None, "n2 is not a target");
+    assert!(!report.evidence.took_effect, "the failpoint has not been hit yet");
     bench.host(1).pass("sync");
     bench.host(1).pass("sync");
     let report = bench.undo(0);
@@ -138,7 +138,7 @@ fn a_failpoint_takes_effect_if_it_is_reached_and_is_cleared_when_the_fault_ends(
 
     bench.apply(1, failpoint_of(&[1], "error"));
     let report = bench.undo(1);
-    assert!(!report.evidence.took_effect, "nobody has passed: {report:?}");
+    assert!(!report.evidence.took_effect, "the failpoint was not hit: {report:?}");
     bench.assert_clean();
 }
 
@@ -159,7 +159,7 @@ fn a_daemon_that_was_ended_by_a_failpoint_is_started_again() {
     assert!(report.evidence.took_effect);
     bench.assert_clean();
 
-    // One that another fault has killed did not end of this one.
+    // A kill by another fault is not an effect of the failpoint.
     bench.apply(1, failpoint_of(&[2], "exit"));
     bench.apply(2, Fault::Kill { target: nodes(&[2]) });
     let report = bench.undo(1);
@@ -178,7 +178,7 @@ fn after_the_end_of_the_nodes_a_failpoint_is_undone_and_nothing_is_started() {
     let undone = bench.engine.undo_all().unwrap();
     assert!(
         undone.iter().all(|report| !report.evidence.took_effect),
-        "it did not end of the failpoint: {undone:?}"
+        "the failpoint did not cause the exit: {undone:?}"
     );
     assert_eq!(bench.states()[0], ProcessState::Gone);
     assert!(bench.outstanding().is_empty());
@@ -216,7 +216,7 @@ fn a_failpoint_of_a_daemon_that_a_pause_holds_is_cleared_when_the_pause_is_over(
     bench.apply(0, failpoint_of(&[1], "error"));
     bench.apply(1, Fault::Pause { target: nodes(&[1]) });
     let failure = bench.engine.undo(0).unwrap_err().to_string();
-    assert!(failure.contains("a pause holds its process"), "{failure}");
+    assert!(failure.contains("the daemon is paused"), "{failure}");
     assert_eq!(bench.outstanding(), [0, 1]);
     bench.undo(1);
     bench.undo(0);
@@ -228,7 +228,7 @@ fn a_failpoint_of_a_daemon_that_a_pause_holds_is_cleared_when_the_pause_is_over(
 fn a_failpoint_is_refused_without_a_command_to_set_it_and_has_no_effect_on_a_stopped_node() {
     let mut bench = bench_with(command(true, true));
     let failure = bench.refusal(0, failpoint_of(&[2], "exit"));
-    assert!(failure.contains("n2: apply: it is not known how to set its failpoints"), "{failure}");
+    assert!(failure.contains("n2: apply: the system does not define failpoint commands"), "{failure}");
     let undrawn = Fault::Application { target: nodes(&[2]), command: NodeCommandName::AnyFailpoint };
     let mut bench = bench_with_failpoints();
     assert!(bench.engine.apply(0, undrawn).is_err());

@@ -1,5 +1,4 @@
-//! The engine over fake hosts: faults, overlapping ones, and every way in which they can fail. The tests of a single fault, at the
-//! end of its file, use the same [`Bench`].
+//! Engine tests on fake hosts: single faults, overlaps and failures. The unit tests of the injectors share [`Bench`].
 
 mod agents;
 mod application;
@@ -65,7 +64,7 @@ impl Bench {
         self.hosts.iter().map(|host| host.daemon_state()).collect()
     }
 
-    /// No rule, no stopped and no dead process, no wrong clock, nothing in the journal.
+    /// Asserts that no rule, stopped or dead process, clock drift or outstanding fault remains.
     pub(crate) fn assert_clean(&self) {
         for host in &self.hosts {
             assert_eq!(host.filter_lines(), Vec::<String>::new(), "{}", host.name());
@@ -76,7 +75,7 @@ impl Bench {
         assert_eq!(self.engine.active().count(), 0);
     }
 
-    /// The nemesis dies, and another one takes over.
+    /// Simulates the death of the nemesis and a takeover by a new one.
     fn succeeded(self) -> Bench {
         let Bench { hosts, engine, journal, _directory } = self;
         drop(engine);
@@ -84,7 +83,7 @@ impl Bench {
         Bench { hosts, engine, journal, _directory }
     }
 
-    /// The nemesis dies, and what it had applied is undone from its journal alone.
+    /// Simulates the death of the nemesis, and heals from the journal.
     fn healed(self) -> Bench {
         let Bench { hosts, engine, journal, _directory } = self;
         drop(engine);
@@ -119,7 +118,7 @@ pub(crate) fn cut(links: &[(u8, u8)]) -> Fault<Nodes> {
     })
 }
 
-fn wrong_clocks(numbers: &[u8], change: ClockChange) -> Fault<Nodes> {
+fn clock_fault(numbers: &[u8], change: ClockChange) -> Fault<Nodes> {
     Fault::Clock { target: nodes(numbers), change }
 }
 
@@ -180,7 +179,11 @@ fn a_node_is_held_until_the_last_pause_or_kill_of_it_ends() {
         let mut bench = bench(2);
         assert!(bench.apply(0, fault(&[1, 2])).evidence.took_effect);
         let second = bench.apply(1, fault(&[1]));
-        assert_eq!(second.evidence.took_effect, state == ProcessState::Stopped, "nobody is there to kill");
+        assert_eq!(
+            second.evidence.took_effect,
+            state == ProcessState::Stopped,
+            "a second kill finds no process"
+        );
         assert!(effects(&bench.undo(0), "n1").contains(&Effect::StillHeld));
         assert_eq!(bench.states(), [state, ProcessState::Running]);
         bench.undo(1);
@@ -195,7 +198,7 @@ fn a_paused_node_can_be_killed_and_runs_when_it_is_started_again_during_the_paus
     assert!(bench.apply(1, kill(&[1])).evidence.took_effect);
     bench.undo(1);
     assert_eq!(bench.states(), [ProcessState::Running], "the pause was of the process that died");
-    // A pause of the new process does not wait for the old one to end.
+    // A pause of the new process is independent of the earlier pause.
     bench.apply(2, pause(&[1]));
     bench.undo(2);
     assert_eq!(bench.states(), [ProcessState::Running]);
@@ -223,7 +226,7 @@ fn a_kill_is_refused_if_it_is_not_known_how_to_start_the_daemon_again() {
     let mut bench = bench(2);
     bench.engine.daemons.remove("n2");
     let failure = bench.refusal(0, kill(&[1, 2]));
-    assert!(failure.contains("n2: apply: it is not known how to start its daemon"), "{failure}");
+    assert!(failure.contains("n2: apply: the daemon's start command is unknown"), "{failure}");
     bench.assert_clean();
 }
 
@@ -239,7 +242,7 @@ fn an_intent_is_on_the_disk_before_any_host_is_touched() {
         };
         bench.host(2).state().observer = Some(Box::new(observer));
         bench.apply(7, fault);
-        assert!(bench.host(2).done().len() > 1, "the witness was called");
+        assert!(bench.host(2).done().len() > 1, "the observer was called");
     }
 }
 
@@ -336,7 +339,7 @@ fn nodes_that_do_not_exist_are_refused_without_touching_those_that_do() {
     }
 }
 
-/// A file that refuses to be written, in place of a full disk.
+/// Returns a read-only file, to simulate a full disk.
 fn unwritable() -> std::fs::File {
     std::fs::File::open("/dev/null").unwrap()
 }
@@ -370,7 +373,7 @@ fn the_journal_alone_is_enough_to_heal_and_healing_twice_changes_nothing() {
     bench.apply(0, cut(&[(1, 2), (2, 1)]));
     bench.apply(1, pause(&[1, 3]));
     bench.apply(2, kill(&[2]));
-    bench.apply(3, wrong_clocks(&[1, 3], ClockChange::DriftPercent(-90)));
+    bench.apply(3, clock_fault(&[1, 3], ClockChange::DriftPercent(-90)));
     let refused = heal(as_hosts(&bench.hosts), &bench.journal, IMPATIENT).unwrap_err();
     assert!(refused.to_string().contains("in use by another process"), "{refused}");
     let bench = bench.healed();
@@ -382,16 +385,16 @@ fn the_journal_alone_is_enough_to_heal_and_healing_twice_changes_nothing() {
 
 #[test]
 fn a_nemesis_that_died_between_intent_and_effect_or_between_effect_and_evidence_is_healed() {
-    // Whatever was done of the fault when it died: nothing, or all of it; the journal has the intent alone.
+    // The journal has only the intent; the fault was applied either fully or not at all.
     for was_done in [false, true] {
         for fault in [cut(&[(1, 2)]), pause(&[2]), kill(&[2])] {
             let bench = bench(2);
             if was_done {
-                // By another engine with a journal of its own, whose entries are lost.
+                // Apply it with another engine, whose journal is discarded.
                 let elsewhere = tempfile::tempdir().unwrap();
                 engine_on(&bench.hosts, &elsewhere.path().join("lost")).apply(5, fault.clone()).unwrap();
             }
-            bench.engine.journalled(&Entry::Intent { fault_id: 5, resolved: fault }).unwrap();
+            bench.engine.append_to_journal(&Entry::Intent { fault_id: 5, resolved: fault }).unwrap();
             bench.healed().assert_clean();
         }
     }

@@ -1,7 +1,7 @@
-//! Network faults over fake hosts, as far as they are rules; what they do to packets is for `tests/real`.
+//! The iptables rules of network faults, on fake hosts. `tests/real` tests their effect on packets.
 
 use super::*;
-use crate::fake::fake_host_version_6;
+use crate::fake::fake_ipv6_host;
 
 #[test]
 fn a_link_fault_affects_both_directions_of_its_node_and_no_links_between_others() {
@@ -41,14 +41,14 @@ fn a_delay_is_refused_by_a_nemesis_without_a_packet_program() {
 fn the_counters_of_removed_rules_are_kept_while_other_rules_cannot_be_removed() {
     for fault in [cut(&[(1, 2), (3, 2)]), lossy(&[2])] {
         let directory = tempfile::tempdir().unwrap();
-        let hosts = vec![fake_host(1), fake_host(2), fake_host_version_6(3)];
+        let hosts = vec![fake_host(1), fake_host(2), fake_ipv6_host(3)];
         let mut engine = engine_on(&hosts, &directory.path().join("journal.jsonl"));
         engine.apply(0, fault).unwrap();
         let received = |from: usize| hosts[1].receives_from(hosts[from].address());
         assert!(!received(0) && !received(2) && !received(2));
         hosts[1].fail_next("ip6tables-restore", 1);
         let failure = engine.undo(0).unwrap_err();
-        assert_eq!(failure.faults[0].evidence.packets_dropped(), 1, "of version 4");
+        assert_eq!(failure.faults[0].evidence.packets_dropped(), 1, "the IPv4 rule");
         assert!(received(0) && !received(2));
         assert_eq!(engine.undo(0).unwrap().evidence.packets_dropped(), 1 + 3);
         assert!(received(2) && hosts.iter().all(|host| host.filter_lines().is_empty()));

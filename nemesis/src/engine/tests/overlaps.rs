@@ -1,4 +1,4 @@
-//! Whatever overlaps, in any order: random faults, crashes, failures and successors.
+//! A property test of random overlapping faults, crashes, step failures and nemesis takeovers.
 
 use proptest::prelude::*;
 
@@ -7,10 +7,10 @@ use super::*;
 #[derive(Clone, Debug)]
 enum Action {
     Apply(Fault<Nodes>),
-    /// The active fault at this position, modulo how many there are.
+    /// Undoes the active fault at this index, modulo their number.
     Undo(usize),
     Crash(usize),
-    Succeed,
+    TakeOver,
     FailOnce(usize, &'static str),
 }
 
@@ -33,16 +33,15 @@ fn any_action() -> impl Strategy<Value = Action> {
         3 => some_nodes().prop_map(|nodes| Action::Apply(pause(&nodes))),
         3 => some_nodes().prop_map(|nodes| Action::Apply(kill(&nodes))),
         2 => some_nodes().prop_map(|nodes| Action::Apply(lossy(&nodes))),
-        3 => (some_nodes(), any_change()).prop_map(|(nodes, change)| Action::Apply(wrong_clocks(&nodes, change))),
+        3 => (some_nodes(), any_change()).prop_map(|(nodes, change)| Action::Apply(clock_fault(&nodes, change))),
         6 => any::<usize>().prop_map(Action::Undo),
         1 => (1..=3_usize).prop_map(Action::Crash),
-        1 => Just(Action::Succeed),
+        1 => Just(Action::TakeOver),
         2 => (1..=3_usize, what).prop_map(|(node, what)| Action::FailOnce(node, what)),
     ]
 }
 
-/// What must hold between any two actions: links are cut, processes stopped, nodes down and clocks
-/// wrong exactly as the active faults say.
+/// Asserts the invariant between actions: links, processes and clocks are exactly as the active faults require.
 fn assert_hosts_match_the_active_faults(bench: &Bench) {
     let active: Vec<&ActiveFault> = bench.engine.active().collect();
     for (receiver, host) in bench.hosts.iter().enumerate().map(|(at, host)| (format!("n{}", at + 1), host)) {
@@ -102,13 +101,13 @@ proptest! {
                 }
                 Action::Crash(node) => bench.host(node).crash(),
                 Action::FailOnce(node, what) => bench.host(node).fail_next(what, 1),
-                Action::Succeed => bench = bench.succeeded(),
+                Action::TakeOver => bench = bench.succeeded(),
             }
             prop_assert_eq!(
                 bench.outstanding(),
                 bench.engine.active().map(|fault| fault.report.fault_id).collect::<Vec<_>>()
             );
-            // A failure may have left a fault half undone; a successor does not know of the failure.
+            // A failure may leave a fault half undone, and a new nemesis does not know about it.
             let half_done = bench.engine.active().filter(|fault| !fault.report.failures.is_empty());
             suspects.extend(half_done.map(|fault| fault.report.fault_id));
             let is_whole = bench.engine.active().all(|fault| !suspects.contains(&fault.report.fault_id));

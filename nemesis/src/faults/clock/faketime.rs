@@ -1,26 +1,27 @@
-//! The clocks of daemons that were started under libfaketime ([`crate::faketime`]).
+//! Clock faults for daemons that run under libfaketime ([`crate::faketime`]).
 //!
-//! What is verified: that the daemon has the library in its memory and the file's name in its environment, and that the clock reads what it
-//! should. The latter is seen by another process, a `date` under the same library and file, whose clock is by construction the daemon's: between two
-//! readings of the machine's clock it must read what the course says of some moment between them. A rate is watched for so long that
-//! the right one could not have passed for it.
+//! Verification checks that the daemon has mapped the library and has the file in its environment. It then runs `date` under the
+//! same library and file, which by construction has the daemon's clock. Each reading is bracketed by two readings of the
+//! machine's clock, and must match the course at some moment in between. A rate is measured until it is distinguishable from the
+//! normal rate.
 //!
-//! This clock is as a machine's, and goes on while no process lives. So a process that is started again finds the jumps of its predecessors in it.
+//! Like a machine's clock, this one outlives the process: a restarted daemon sees the earlier jumps.
 
-use super::{DaemonClock, RIGHT_PERMILLE, Watched};
+use super::{DaemonClock, Measurement, NORMAL_PERMILLE};
 use crate::faketime::{Course, Libfaketime};
-use crate::faults::injector::{Done, Node, Problem};
+use crate::faults::injector::{Node, StepError, StepResult};
 use crate::files;
 use crate::host::ProcessState;
 
-/// A rate is watched for so long at least, by the machine's clock.
-const WATCHED_NS: i64 = 100_000_000;
+/// Minimum time over which a rate is measured.
+const MEASUREMENT_NS: i64 = 100_000_000;
 
-/// The library rounds, and counts in floating point.
+/// Tolerance for the library's floating-point arithmetic.
 const PRECISION_NS: i64 = 1_000;
 
-/// Reads the machine's clock, that of the library, and the machine's again; several times, as a busy machine may take long between two of them.
-const SANDWICHES: &str =
+/// Reads the machine's clock, the fake clock, and the machine's clock again. Three times, because a busy machine may widen the
+/// bracket.
+const SAMPLE_SCRIPT: &str =
     "for again in 1 2 3; do date +%s%N && env \"$@\" date +%s%N && date +%s%N || exit; done";
 
 pub(super) struct Clock<'a> {
@@ -28,7 +29,7 @@ pub(super) struct Clock<'a> {
     pub means: &'a Libfaketime,
 }
 
-/// What the clock read between two readings of the machine's.
+/// A reading of the fake clock between two readings of the machine's.
 #[derive(Clone, Copy)]
 struct Sample {
     before_ns: i64,
@@ -37,24 +38,24 @@ struct Sample {
 }
 
 impl DaemonClock for Clock<'_> {
-    fn is_read(&self) -> Result<bool, Problem> {
+    fn is_read(&self) -> Result<bool, StepError> {
         let library = self.means.library.to_string_lossy();
         let variable = format!("FAKETIME_TIMESTAMP_FILE={}", self.means.file.display());
         let mut last = None;
-        // One that has just been started has nothing loaded yet.
+        // A process that has just started has not loaded its libraries yet.
         let seen = self.node.engine.patience.wait_for(|| {
             let Some((process, state)) = self.node.living()? else { return Ok(Some(false)) };
             last = Some(process.pid);
             let has = |what: &str, wanted: &str, separators: &[u8]| {
                 let content = self.node.host.read_file(format!("/proc/{}/{what}", process.pid).as_ref());
-                // That of one that has died meanwhile cannot be read, which the next look will say.
+                // Fails if the process has died, which the next poll detects.
                 content.is_ok_and(|content| {
                     let mut parts = content.split(|byte| separators.contains(byte));
                     parts.any(|part| String::from_utf8_lossy(part) == wanted)
                 })
             };
             let is_loaded = has("maps", &library, b" \n") && has("environ", &variable, b"\0");
-            Ok::<_, Problem>(is_loaded.then_some(state == ProcessState::Running))
+            Ok::<_, StepError>(is_loaded.then_some(state == ProcessState::Running))
         })?;
         let not_loaded = || {
             format!(
@@ -66,7 +67,7 @@ impl DaemonClock for Clock<'_> {
         Ok(seen.ok_or_else(not_loaded)?)
     }
 
-    fn set(&self, rate_permille: u64, jump_ms: Option<u64>) -> Done {
+    fn set(&self, rate_permille: u64, jump_ms: Option<u64>) -> StepResult {
         let course = self.course()?;
         let now_ns = number(&self.node.host.run("date", &["+%s%N"])?)?;
         let mut next = course.at_rate(now_ns, rate_permille);
@@ -79,22 +80,25 @@ impl DaemonClock for Clock<'_> {
         Ok(self.node.host.write_file(&self.means.file, next.text().as_bytes())?)
     }
 
-    fn check(&self, _: u64) -> Done {
+    fn check(&self, _: u64) -> StepResult {
         match self.course()?.jumps.contains_key(&self.node.fault_id()) {
-            true => Err("the jump of the fault is still among those of its clock".into()),
-            // The rate is looked at where it is watched.
+            true => Err("the clock file still has this fault's jump".into()),
+            // `watch` verifies the rate.
             false => Ok(()),
         }
     }
 
-    fn jumped(&self, _: u64) -> Result<Option<Watched>, Problem> {
+    fn jumped(&self, _: u64) -> Result<Option<Measurement>, StepError> {
         let course = self.course()?;
-        let jump = course.jumps.get(&self.node.fault_id()).ok_or("its clock has no command to jump")?;
+        let jump = course
+            .jumps
+            .get(&self.node.fault_id())
+            .ok_or("the clock file does not have this fault's jump")?;
         self.sample(&course)?;
-        Ok(Some(Watched { from_ns: jump.from_ns, to_ns: jump.to_ns, within_ns: 0 }))
+        Ok(Some(Measurement { from_ns: jump.from_ns, to_ns: jump.to_ns, within_ns: 0 }))
     }
 
-    fn watch(&self, rate_permille: u64) -> Result<Option<Watched>, Problem> {
+    fn watch(&self, rate_permille: u64) -> Result<Option<Measurement>, StepError> {
         let course = self.course()?;
         if course.rate_permille != rate_permille {
             let detail = format!(
@@ -103,23 +107,24 @@ impl DaemonClock for Clock<'_> {
             );
             return Err(detail.into());
         }
-        let off_permille = i64::try_from(rate_permille.abs_diff(RIGHT_PERMILLE)).unwrap_or(i64::MAX);
+        let off_permille = i64::try_from(rate_permille.abs_diff(NORMAL_PERMILLE)).unwrap_or(i64::MAX);
         let mut samples = vec![self.sample(&course)?];
         let watched = self.node.engine.patience.wait_for(|| {
             let later = self.sample(&course)?;
-            let shows = |first: &&Sample| {
+            let shows_drift = |first: &&Sample| {
                 let passed_ns = later.before_ns - first.after_ns;
-                // As much as the readings may be off together.
-                let blur_ns = first.blur_ns() + later.blur_ns();
-                let is_enough = passed_ns.saturating_mul(off_permille) / 1000 > blur_ns || off_permille == 0;
-                passed_ns >= WATCHED_NS && is_enough
+                // The combined uncertainty of both samples.
+                let uncertainty_ns = first.uncertainty_ns() + later.uncertainty_ns();
+                let is_enough =
+                    passed_ns.saturating_mul(off_permille) / 1000 > uncertainty_ns || off_permille == 0;
+                passed_ns >= MEASUREMENT_NS && is_enough
             };
-            let pair = samples.iter().find(shows).map(|first| (*first, later));
+            let pair = samples.iter().find(shows_drift).map(|first| (*first, later));
             samples.push(later);
-            Ok::<_, Problem>(pair)
+            Ok::<_, StepError>(pair)
         })?;
-        // If there is no such pair, nothing that was read speaks against the course, but nothing tells it from a right one either.
-        Ok(watched.map(|(first, later)| Watched {
+        // Without such a pair, the samples match the course but are too imprecise to show a drift.
+        Ok(watched.map(|(first, later)| Measurement {
             from_ns: course.ahead_ns(first.after_ns),
             to_ns: course.ahead_ns(later.before_ns),
             within_ns: (later.before_ns - first.after_ns).unsigned_abs(),
@@ -128,22 +133,20 @@ impl DaemonClock for Clock<'_> {
 }
 
 impl Clock<'_> {
-    /// How it runs; right if there is no file.
-    fn course(&self) -> Result<Course, Problem> {
+    /// Reads the current course. Without a file, the clock is unmodified.
+    fn course(&self) -> Result<Course, StepError> {
         let file = &self.means.file;
         let Some(content) = files::read(self.node.host, file)? else { return Ok(Course::right(0)) };
-        let senseless = || {
-            format!("{} does not say how the clock runs: remove it, and the clock is right", file.display())
-        };
-        Ok(Course::read(&String::from_utf8_lossy(&content)).ok_or_else(senseless)?)
+        let malformed = || format!("{} is malformed. Remove it to reset the clock", file.display());
+        Ok(Course::read(&String::from_utf8_lossy(&content)).ok_or_else(malformed)?)
     }
 
-    fn sample(&self, course: &Course) -> Result<Sample, Problem> {
+    fn sample(&self, course: &Course) -> Result<Sample, StepError> {
         let pairs = self.means.environment().into_iter().map(|(name, value)| format!("{name}={value}"));
         let pairs: Vec<String> = pairs.collect();
-        let arguments = ["-c", SANDWICHES, "sh"].into_iter().chain(pairs.iter().map(String::as_str));
-        let printed = self.node.host.run("sh", &arguments.collect::<Vec<_>>())?;
-        let numbers = printed.lines().map(number).collect::<Result<Vec<_>, _>>()?;
+        let arguments = ["-c", SAMPLE_SCRIPT, "sh"].into_iter().chain(pairs.iter().map(String::as_str));
+        let output = self.node.host.run("sh", &arguments.collect::<Vec<_>>())?;
+        let numbers = output.lines().map(number).collect::<Result<Vec<_>, _>>()?;
         let samples = numbers.chunks_exact(3).map(|one| Sample {
             before_ns: one[0],
             reading_ns: one[1],
@@ -151,16 +154,16 @@ impl Clock<'_> {
         });
         let samples: Vec<Sample> = samples.collect();
         samples.iter().try_for_each(|sample| sample.check(course))?;
-        Ok(samples.into_iter().min_by_key(Sample::blur_ns).ok_or("`date` says nothing")?)
+        Ok(samples.into_iter().min_by_key(Sample::uncertainty_ns).ok_or("`date` printed nothing")?)
     }
 }
 
 impl Sample {
-    fn blur_ns(&self) -> i64 {
+    fn uncertainty_ns(&self) -> i64 {
         self.after_ns - self.before_ns
     }
 
-    fn check(&self, course: &Course) -> Done {
+    fn check(&self, course: &Course) -> StepResult {
         let reading_ns = self.reading_ns;
         let earliest_ns = course.reading_ns(self.before_ns).saturating_sub(PRECISION_NS);
         let latest_ns = course.reading_ns(self.after_ns).saturating_add(PRECISION_NS);
@@ -176,8 +179,8 @@ impl Sample {
     }
 }
 
-fn number(text: &str) -> Result<i64, Problem> {
+fn number(text: &str) -> Result<i64, StepError> {
     let text = text.trim();
-    let other = |_| format!("`date +%s%N` says `{text}`: GNU's, which knows nanoseconds, is needed");
+    let other = |_| format!("`date +%s%N` printed `{text}`. GNU date is required for nanoseconds");
     Ok(text.parse().map_err(other)?)
 }

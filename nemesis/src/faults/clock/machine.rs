@@ -1,29 +1,28 @@
-//! Clocks of machines, moved by a command on them ([`crate::machine_clock`]): for nodes whose engine was told of one.
+//! Clock faults that change the machine's own clock ([`crate::machine_clock`]). Used if the engine has a clock program.
 //!
-//! Where faults overlap on a node, jumps add up, and of the rates that which is furthest from right holds; so the command of a
-//! machine is a function of the set of its faults. Undoing the last one puts the clock right wholly: what it gained or lost as
-//! well.
+//! When faults overlap, jumps add up and the largest drift wins, so the clock's state is a function of the set of active faults.
+//! Undoing the last one restores both rate and offset.
 //!
-//! What is verified: that a jump took the clock ahead of `CLOCK_MONOTONIC_RAW` by just so much, to a millisecond; that between
-//! two readings [`WATCHED_NS`] apart it gained what its rate says, to [`RATE_PRECISION_PPM`].
+//! Verification compares the clock with `CLOCK_MONOTONIC_RAW`: a jump to within a millisecond, and the rate over [`MEASUREMENT_NS`]
+//! to within [`RATE_PRECISION_PPM`].
 
 use serde::de::DeserializeOwned;
 
-use super::{change, furthest_permille, others};
+use super::{change, max_deviation_permille, others};
 use crate::evidence::Effect;
-use crate::faults::injector::{Done, Injector, Node, Problem};
+use crate::faults::injector::{Injector, Node, StepError, StepResult};
 use crate::faults::{ClockChange, Fault};
-use crate::machine_clock::{ClockCommand, MOST_DRIFT_PERCENT, Seen};
+use crate::machine_clock::{ClockCommand, ClockStatus, MAX_DRIFT_PERCENT};
 
-/// Over so long a rate is watched: the slightest drift, of a percent, is half a millisecond then.
-const WATCHED_NS: i64 = 50_000_000;
+/// Minimum time over which a rate is measured. The smallest drift, 1 %, amounts to 0.5 ms in it.
+const MEASUREMENT_NS: i64 = 50_000_000;
 
-/// A right clock may be off by 500 of the raw one, as far as `adjtimex` goes with a frequency; the slightest drift is 10 000.
+/// Tolerance of the rate. `adjtimex` can adjust the frequency by 500 ppm; the smallest drift is 10 000 ppm.
 const RATE_PRECISION_PPM: i64 = 2_000;
 const READING_PRECISION_NS: i64 = 50_000;
 const JUMP_PRECISION_NS: i64 = 1_000_000;
 
-/// Why a fault cannot be done to the clocks of machines; `None` if it can, or is none of clocks.
+/// Returns why a fault cannot be applied to machine clocks; `None` if it can, or if it is not a clock fault.
 pub fn machine_clock_objection(fault: &Fault) -> Option<String> {
     match fault {
         Fault::Clock { change, .. } => objection(*change),
@@ -34,9 +33,9 @@ pub fn machine_clock_objection(fault: &Fault) -> Option<String> {
 fn objection(change: ClockChange) -> Option<String> {
     match change {
         ClockChange::JumpMs(_) => None,
-        ClockChange::DriftPercent(percent) if percent.abs() <= MOST_DRIFT_PERCENT => None,
+        ClockChange::DriftPercent(percent) if percent.abs() <= MAX_DRIFT_PERCENT => None,
         ClockChange::DriftPercent(_) => {
-            Some(format!("a machine's own clock can run {MOST_DRIFT_PERCENT} percent fast or slow at most"))
+            Some(format!("a machine's own clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most"))
         }
         ClockChange::Freeze => Some("a machine's own clock cannot stand still".to_owned()),
     }
@@ -45,65 +44,65 @@ fn objection(change: ClockChange) -> Option<String> {
 pub(super) struct MachineClock;
 
 impl Injector for MachineClock {
-    fn check(&self, node: &Node<'_>) -> Done {
+    fn check(&self, node: &Node<'_>) -> StepResult {
         let objection = change(&node.fault.resolved).and_then(objection);
         objection.map_or(Ok(()), |objection| Err(objection.into()))
     }
 
-    fn apply(&self, node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
         let this = change(&node.fault.resolved);
         let (before, after) = hold(node, command(node, this))?;
         let Some(ms) = this.and_then(ClockChange::jump_ms) else { return Ok(()) };
         let (from_ns, to_ns) = (off_ns(&before)?, off_ns(&after)?);
         let wanted_ns = i64::try_from(ms).unwrap_or(i64::MAX).saturating_mul(1_000_000);
         let passed_ns = after.reading.raw_ns.saturating_sub(before.reading.raw_ns);
-        // It may be running fast or slow meanwhile.
+        // Allow for a drift that is active at the same time.
         let tolerated_ns = JUMP_PRECISION_NS + passed_ns / 5;
         if to_ns.saturating_sub(from_ns).saturating_sub(wanted_ns).abs() > tolerated_ns {
             let jumped_ns = to_ns - from_ns;
             return Err(format!("the machine's clock jumped by {jumped_ns} ns instead of {ms} ms").into());
         }
-        node.saw(Effect::ClockWrong { from_us: from_ns / 1_000, to_us: to_ns / 1_000, within_us: 0 });
+        node.record(Effect::ClockWrong { from_us: from_ns / 1_000, to_us: to_ns / 1_000, within_us: 0 });
         Ok(())
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
+    fn verify(&self, node: &Node<'_>) -> StepResult {
         let this = change(&node.fault.resolved);
         let held = command(node, this);
         let (first, later) = watch(node, held.drift_percent)?;
         let (from_us, to_us) = (off_ns(&first)? / 1_000, off_ns(&later)? / 1_000);
-        let own = percent(furthest_permille(this.into_iter()));
-        // A jump was seen when it was made.
+        let own = percent(max_deviation_permille(this.into_iter()));
+        // A jump was already recorded in `apply`.
         if own == held.drift_percent && own != 0 {
             let within_us = later.reading.raw_ns.abs_diff(first.reading.raw_ns) / 1_000;
-            node.saw(Effect::ClockWrong { from_us, to_us, within_us });
+            node.record(Effect::ClockWrong { from_us, to_us, within_us });
         } else if own != 0 {
-            node.saw(Effect::ClockStillWrong { offset_us: to_us });
+            node.record(Effect::ClockStillWrong { offset_us: to_us });
         }
         Ok(())
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
+    fn undo(&self, node: &Node<'_>) -> StepResult {
         if others(node).next().is_some() {
             hold(node, command(node, None))?;
         } else {
-            let _: Option<i64> = ask(node, &["restore"])?;
+            let _: Option<i64> = run_clock_program(node, &["restore"])?;
         }
         Ok(())
     }
 
-    fn verify_undone(&self, node: &Node<'_>) -> Done {
+    fn verify_undone(&self, node: &Node<'_>) -> StepResult {
         let (_, later) = watch(node, command(node, None).drift_percent)?;
-        node.saw(match (later.off_ns, others(node).next()) {
+        node.record(match (later.off_ns, others(node).next()) {
             (None, None) => Effect::ClockRight { offset_us: 0 },
             (Some(off_ns), Some(_)) => Effect::ClockStillWrong { offset_us: off_ns / 1_000 },
-            _ => return Err("its note does not say of the machine's clock what is applied".into()),
+            _ => return Err("the state file of the machine's clock does not match the active faults".into()),
         });
         Ok(())
     }
 }
 
-fn off_ns(seen: &Seen) -> Result<i64, Problem> {
+fn off_ns(seen: &ClockStatus) -> Result<i64, StepError> {
     Ok(seen.off_ns.ok_or("no fault holds the machine's clock")?)
 }
 
@@ -111,48 +110,48 @@ fn percent(permille: i64) -> i32 {
     i32::try_from(permille / 10).unwrap_or(i32::MAX)
 }
 
-/// What the other faults on a node ask for, and this one if it is given.
+/// Combines the node's other clock faults and `this`.
 fn command(node: &Node<'_>, this: Option<ClockChange>) -> ClockCommand {
     let all = || others(node).chain(this);
     ClockCommand {
         ahead_ms: all().filter_map(ClockChange::jump_ms).fold(0, u64::saturating_add),
-        drift_percent: percent(furthest_permille(all())),
+        drift_percent: percent(max_deviation_permille(all())),
     }
 }
 
-/// Sees that the clock gains so many percent, between two readings.
-fn watch(node: &Node<'_>, drift_percent: i32) -> Result<(Seen, Seen), Problem> {
-    let first: Seen = ask(node, &["read"])?;
+/// Verifies the drift, and returns the two readings.
+fn watch(node: &Node<'_>, drift_percent: i32) -> Result<(ClockStatus, ClockStatus), StepError> {
+    let first: ClockStatus = run_clock_program(node, &["read"])?;
     let watched = node.engine.patience.wait_for(|| {
-        let later: Seen = ask(node, &["read"])?;
-        let is_enough = later.reading.raw_ns - first.reading.raw_ns >= WATCHED_NS;
-        Ok::<_, Problem>(is_enough.then_some(later))
+        let later: ClockStatus = run_clock_program(node, &["read"])?;
+        let is_enough = later.reading.raw_ns - first.reading.raw_ns >= MEASUREMENT_NS;
+        Ok::<_, StepError>(is_enough.then_some(later))
     })?;
-    let later = watched.ok_or("the machine's clock could not be watched")?;
+    let later = watched.ok_or("timed out measuring the rate of the machine's clock")?;
     let passed_ns = later.reading.raw_ns - first.reading.raw_ns;
     let gained_ns = (later.reading.real_ns - first.reading.real_ns) - passed_ns;
     let expected_ns = passed_ns / 100 * i64::from(drift_percent);
     if (gained_ns - expected_ns).abs() > passed_ns / 1_000_000 * RATE_PRECISION_PPM + READING_PRECISION_NS {
         let detail = format!(
-            "the machine's clock gained {gained_ns} ns in {passed_ns} ns, which is not {drift_percent} percent of that: does a service set it \
-             that is not known here?"
+            "the machine's clock gained {gained_ns} ns in {passed_ns} ns, which is not {drift_percent} percent of that: is an unknown time service adjusting it?"
         );
         return Err(detail.into());
     }
     Ok((first, later))
 }
 
-/// Has the clock run as it is to; how it was just before and just after.
-fn hold(node: &Node<'_>, command: ClockCommand) -> Result<(Seen, Seen), Problem> {
-    ask(node, &["hold", &command.ahead_ms.to_string(), &command.drift_percent.to_string()])
+/// Applies the command, and returns the readings just before and after.
+fn hold(node: &Node<'_>, command: ClockCommand) -> Result<(ClockStatus, ClockStatus), StepError> {
+    run_clock_program(node, &["hold", &command.ahead_ms.to_string(), &command.drift_percent.to_string()])
 }
 
-fn ask<T: DeserializeOwned>(node: &Node<'_>, words: &[&str]) -> Result<T, Problem> {
+fn run_clock_program<T: DeserializeOwned>(node: &Node<'_>, words: &[&str]) -> Result<T, StepError> {
     let [program, first @ ..] = &node.engine.programs.clock[..] else {
-        return Err("it is not known how the machine's clock is changed".into());
+        return Err("no program for changing the machine's clock is configured".into());
     };
     let arguments: Vec<&str> = first.iter().map(String::as_str).chain(words.iter().copied()).collect();
-    let printed = node.host.run(program, &arguments)?;
-    let said = printed.trim();
-    Ok(serde_json::from_str(said).map_err(|error| format!("`{program}` says `{said}`: {error}"))?)
+    let output = node.host.run(program, &arguments)?;
+    let response = output.trim();
+    Ok(serde_json::from_str(response)
+        .map_err(|error| format!("`{program}` printed `{response}`: {error}"))?)
 }

@@ -1,12 +1,12 @@
-//! Clocks: the reference store's own, which runs as wrong as a file on its host says, if it was started so ([`file`]); those of programs that
-//! were started under libfaketime ([`faketime`]); or those of the machines, where these may be moved ([`machine`]).
+//! Clock faults, through one of three mechanisms: the reference store's clock file ([`file`]), libfaketime ([`faketime`]), or the
+//! machine's own clock ([`machine`]).
 //!
-//! Where faults overlap on a node, the rate is that which is furthest from right among the rates that they ask for; so what a clock is told is a
-//! function of the set of the faults of its node, and undoing one leaves what the others ask for. A jump is over when it is made; undoing it takes it
-//! off the list. A daemon's clock never runs back: what it gained or lost stays, and undoing restores its rate alone.
+//! When faults overlap on a node, the largest deviation from the normal rate wins, so the rate is a function of the set of active
+//! faults. A jump is instantaneous; undoing it only removes its record. A daemon's clock never steps back: undo restores the rate
+//! and keeps the offset.
 //!
-//! A process that is dead, or stopped by another fault, reads no clock: its file says how that is to run when it lives again, and is what is
-//! looked at instead. Of these there is no effect.
+//! A dead or paused process reads no clock, so the fault has no effect on it yet. Only the clock file, which applies when it runs
+//! again, is verified.
 
 mod faketime;
 mod file;
@@ -19,32 +19,32 @@ use labrys_seed::Rng;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
-use super::injector::{Done, Injector, Node, Problem};
+use super::injector::{Injector, Node, StepError, StepResult};
 use super::{Fault, Nodes, not_in};
 use crate::evidence::Effect;
 use crate::faketime::ClockMeans;
-use crate::kinds::{Aim, Row};
+use crate::kinds::{KindSpec, TargetChooser};
 use crate::sequences::{partitioned_slow_clock, strobe};
 use crate::target::Target;
 
 pub use self::machine::machine_clock_objection;
 
-/// What happens to a node's clock.
+/// A change to a node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClockChange {
-    /// It runs faster by so many percent, or slower.
+    /// The clock runs faster by this percentage, or slower if it is negative.
     DriftPercent(i32),
-    /// It jumps ahead by so much, once, as after a suspension.
+    /// The clock jumps ahead once, as after a suspend.
     JumpMs(u64),
-    /// It stands still.
+    /// The clock stops.
     Freeze,
 }
 
-/// The reference store's clock runs a hundred times as fast at most.
+/// The reference store supports at most 100 times the normal rate.
 const DRIFT_PERCENT: RangeInclusive<i32> = -100..=9_900;
 /// A leap year.
-const LONGEST_JUMP_MS: u64 = 366 * 24 * HOUR_MS;
+const MAX_JUMP_MS: u64 = 366 * 24 * HOUR_MS;
 const HOUR_MS: u64 = 3_600_000;
 
 impl ClockChange {
@@ -52,7 +52,7 @@ impl ClockChange {
         match self {
             ClockChange::DriftPercent(0) => Some("drift-percent: 0 is not a drift".to_owned()),
             ClockChange::DriftPercent(percent) => not_in("drift-percent", percent, DRIFT_PERCENT),
-            ClockChange::JumpMs(ms) => not_in("jump-ms", ms, 1..=LONGEST_JUMP_MS),
+            ClockChange::JumpMs(ms) => not_in("jump-ms", ms, 1..=MAX_JUMP_MS),
             ClockChange::Freeze => None,
         }
     }
@@ -64,10 +64,10 @@ impl ClockChange {
         }
     }
 
-    /// How far from right it makes the rate, in thousandths.
+    /// Returns the deviation from the normal rate.
     fn deviation_permille(self) -> i64 {
         match self {
-            // Slower than standing still is standing still.
+            // A clock cannot run backwards.
             ClockChange::DriftPercent(percent) => (i64::from(percent) * 10).max(-1000),
             ClockChange::Freeze => -1000,
             ClockChange::JumpMs(_) => 0,
@@ -85,18 +85,18 @@ impl fmt::Display for ClockChange {
     }
 }
 
-pub(super) const KINDS: &[Row] = &[
-    Row::new("clock", "clocks run at rates that differ by less than a tenth", any_clock),
-    Row::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, aim| {
+pub(super) const KINDS: &[KindSpec] = &[
+    KindSpec::new("clock", "clocks run at rates that differ by less than a tenth", any_clock),
+    KindSpec::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, aim| {
         clock_jump(50..=5_000, rng, aim)
     }),
-    Row::new(
+    KindSpec::new(
         "clock-jump-hours",
         "clocks jump ahead by one to three hours, which breaks leases and ends sessions: a correct store may fail under this",
         |rng, aim| clock_jump(HOUR_MS..=3 * HOUR_MS, rng, aim),
     )
-    .streaming("clock-leap"),
-    Row::new(
+    .with_stream("clock-leap"),
+    KindSpec::new(
         "clock-skew",
         "the leader's clock runs at half its speed or less, which breaks leases",
         |rng, aim| {
@@ -104,63 +104,63 @@ pub(super) const KINDS: &[Row] = &[
             Some(Fault::Clock { target: aim.or(Target::Leader), change })
         },
     ),
-    Row::sequence(
+    KindSpec::sequence(
         "clock-strobe",
-        "clocks run far too fast and far too slow by turns, which breaks leases",
+        "clocks run alternately far too fast and far too slow, which breaks leases",
         strobe,
     ),
-    Row::sequence(
+    KindSpec::sequence(
         "clock-partitioned",
         "the leader is cut off while its clock has almost stopped, which breaks leases",
         partitioned_slow_clock,
     ),
 ];
 
-/// A correct store tolerates this with leases on: no two rates differ by a tenth.
-fn any_clock(rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
+/// A correct store with leases tolerates this: any two rates differ by less than 10 %.
+fn any_clock(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
     let target = aim.any(rng)?;
     let percent = rng.random_range(1..=4);
     let change = ClockChange::DriftPercent(if rng.random() { percent } else { -percent });
     Some(Fault::Clock { target, change })
 }
 
-fn clock_jump(by_ms: RangeInclusive<u64>, rng: &mut Rng, aim: &Aim<'_>) -> Option<Fault> {
+fn clock_jump(by_ms: RangeInclusive<u64>, rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
     let target = aim.any(rng)?;
     Some(Fault::Clock { target, change: ClockChange::JumpMs(rng.random_range(by_ms)) })
 }
 
-/// The clock of a daemon, at arm's length.
+/// Controls and observes a daemon's clock.
 trait DaemonClock {
-    /// Whether somebody lives and runs who reads it. An error if who lives never will.
-    fn is_read(&self) -> Result<bool, Problem>;
-    /// Has it run at a rate, in thousandths of the right one, and make the jump of the fault, if one is given.
-    fn set(&self, rate_permille: u64, jump_ms: Option<u64>) -> Done;
-    /// Sees that it has been told of this rate, and not of a jump of the fault.
-    fn check(&self, rate_permille: u64) -> Done;
-    /// Sees that it has made the jump of the fault. `None`: nobody reads it.
-    fn jumped(&self, by_ms: u64) -> Result<Option<Watched>, Problem>;
-    /// Sees that it runs at a rate. `None`: nobody reads it, or the machine is too busy to tell.
-    fn watch(&self, rate_permille: u64) -> Result<Option<Watched>, Problem>;
+    /// Returns whether a running process reads this clock. Fails if the live process cannot.
+    fn is_read(&self) -> Result<bool, StepError>;
+    /// Sets the rate, and adds or removes this fault's jump.
+    fn set(&self, rate_permille: u64, jump_ms: Option<u64>) -> StepResult;
+    /// Verifies that the clock is configured with this rate and without this fault's jump.
+    fn check(&self, rate_permille: u64) -> StepResult;
+    /// Verifies this fault's jump. Returns `None` if no process reads the clock.
+    fn jumped(&self, by_ms: u64) -> Result<Option<Measurement>, StepError>;
+    /// Measures and verifies the rate. Returns `None` if no process reads the clock, or if the machine is too busy to measure it.
+    fn watch(&self, rate_permille: u64) -> Result<Option<Measurement>, StepError>;
 }
 
-/// How far a clock was ahead of the machine's, then a little later, and the time between, in nanoseconds.
-struct Watched {
+/// A clock's offset at two moments, and the time between them.
+struct Measurement {
     from_ns: i64,
     to_ns: i64,
     within_ns: u64,
 }
 
-const RIGHT_PERMILLE: u64 = 1000;
+const NORMAL_PERMILLE: u64 = 1000;
 
-fn clock_of<'a>(node: &'a Node<'_>) -> Result<Box<dyn DaemonClock + 'a>, Problem> {
+fn clock_of<'a>(node: &'a Node<'_>) -> Result<Box<dyn DaemonClock + 'a>, StepError> {
     match &node.daemon()?.clock {
         Some(ClockMeans::File(file)) => Ok(Box::new(file::Clock { node, file })),
         Some(ClockMeans::Libfaketime(means)) => Ok(Box::new(faketime::Clock { node, means })),
-        None => Err("its daemon was not started with a clock that can be made to run wrong".into()),
+        None => Err("the daemon was not started with a controllable clock".into()),
     }
 }
 
-/// By which the clock of a node is made to run wrong.
+/// Selects the injector for a node's clock.
 pub(super) fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
     if node.engine.programs.clock.is_empty() { &Clock } else { &machine::MachineClock }
 }
@@ -168,18 +168,18 @@ pub(super) fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
 struct Clock;
 
 impl Injector for Clock {
-    fn check(&self, node: &Node<'_>) -> Done {
+    fn check(&self, node: &Node<'_>) -> StepResult {
         clock_of(node).map(drop)
     }
 
-    fn apply(&self, node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
         let (clock, change) = (clock_of(node)?, change(&node.fault.resolved));
-        // Nothing is done to one that would not notice.
+        // Fail before changing a clock that the daemon would ignore.
         clock.is_read()?;
         clock.set(rate_permille(node, change), change.and_then(ClockChange::jump_ms))
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
+    fn verify(&self, node: &Node<'_>) -> StepResult {
         let (clock, Some(change)) = (clock_of(node)?, change(&node.fault.resolved)) else {
             return Ok(());
         };
@@ -189,34 +189,34 @@ impl Injector for Clock {
             None => clock.watch(expected)?,
         };
         let is_read = clock.is_read()?;
-        let Some(Watched { from_ns, to_ns, within_ns }) = watched.filter(|_| is_read) else {
-            node.saw(Effect::ClockUnread);
+        let Some(Measurement { from_ns, to_ns, within_ns }) = watched.filter(|_| is_read) else {
+            node.record(Effect::ClockUnread);
             return Ok(());
         };
-        let own = RIGHT_PERMILLE.saturating_add_signed(change.deviation_permille());
-        node.saw(if change.jump_ms().is_none() && own != expected {
-            // Another fault takes the clock further from right: this one has no effect.
+        let own = NORMAL_PERMILLE.saturating_add_signed(change.deviation_permille());
+        node.record(if change.jump_ms().is_none() && own != expected {
+            // Another fault has a larger deviation, so this one has no effect.
             Effect::ClockStillWrong { offset_us: to_ns / 1_000 }
         } else {
             let from_us = from_ns / 1_000;
-            // So that a jump of milliseconds is one of as many thousand microseconds.
+            // Round the difference, not each offset, so that a jump keeps its exact size.
             let to_us = from_us.saturating_add(to_ns.saturating_sub(from_ns) / 1_000);
             Effect::ClockWrong { from_us, to_us, within_us: within_ns / 1_000 }
         });
         Ok(())
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
+    fn undo(&self, node: &Node<'_>) -> StepResult {
         clock_of(node)?.set(rate_permille(node, None), None)
     }
 
-    fn verify_undone(&self, node: &Node<'_>) -> Done {
+    fn verify_undone(&self, node: &Node<'_>) -> StepResult {
         let (clock, expected) = (clock_of(node)?, rate_permille(node, None));
         clock.check(expected)?;
-        if let Some(Watched { to_ns, .. }) = clock.watch(expected)? {
+        if let Some(Measurement { to_ns, .. }) = clock.watch(expected)? {
             let offset_us = to_ns / 1_000;
-            node.saw(match expected {
-                RIGHT_PERMILLE => Effect::ClockRight { offset_us },
+            node.record(match expected {
+                NORMAL_PERMILLE => Effect::ClockRight { offset_us },
                 _ => Effect::ClockStillWrong { offset_us },
             });
         }
@@ -235,14 +235,13 @@ fn others(node: &Node<'_>) -> impl Iterator<Item = ClockChange> {
     node.others().filter_map(|other| change(&other.resolved))
 }
 
-/// Of several changes the one that is furthest from right, in thousandths of the right rate. Of two that are as far from it in either direction
-/// that is the slower one: any rule will do that does not ask who came first.
-fn furthest_permille(changes: impl Iterator<Item = ClockChange>) -> i64 {
+/// Returns the largest deviation from the normal rate. A tie goes to the slower clock; any order-independent rule would do.
+fn max_deviation_permille(changes: impl Iterator<Item = ClockChange>) -> i64 {
     let deviations = changes.map(ClockChange::deviation_permille);
     deviations.max_by_key(|deviation| (deviation.abs(), -deviation)).unwrap_or(0)
 }
 
-/// The rate that the faults on a node ask for: the others, and this one if it is given.
+/// Returns the rate that results from the node's other faults and `this`.
 fn rate_permille(node: &Node<'_>, this: Option<ClockChange>) -> u64 {
-    RIGHT_PERMILLE.saturating_add_signed(furthest_permille(others(node).chain(this)))
+    NORMAL_PERMILLE.saturating_add_signed(max_deviation_permille(others(node).chain(this)))
 }

@@ -1,17 +1,17 @@
-//! The cluster at arm's length: looking at it, and taking one step after the other.
+//! Observes a cluster's membership and drives it towards a goal, one step at a time.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
-use super::steps::{self, Change, Members, Standing, Step};
+use super::steps::{self, Change, Members, Role, Step};
 use crate::commands::{CommandLine, MembershipCommands};
 use crate::engine::Engine;
 use crate::evidence::Effect;
 use crate::faults::Family;
 use crate::faults::application::run;
-use crate::faults::injector::{Done, Node, Problem};
+use crate::faults::injector::{Node, StepError, StepResult};
 use crate::faults::resource::is_suspended;
 use crate::faults::restart::empty;
 use crate::host::DaemonSpec;
@@ -20,32 +20,32 @@ use crate::poll::{Patience, machine_us};
 use crate::protocol::ActiveFault;
 
 pub(super) struct Cluster<'a> {
-    /// The one from which the members are changed.
+    /// The coordinating node.
     node: &'a Node<'a>,
     nodes: BTreeMap<&'a str, &'a MembershipCommands>,
     patience: Patience,
-    /// What the cluster has said, from the first time on.
-    said: RefCell<Vec<Members>>,
-    /// Which members the processes are that were started again here.
+    /// The member lists that leaders have reported, oldest first.
+    reported: RefCell<Vec<Members>>,
+    /// Member ids of the processes that this object has started, by node.
     started: RefCell<BTreeMap<String, u64>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Manner {
-    /// Not at all: they are only looked at.
-    Look,
-    /// One change after the other, by way of a joint configuration only if there is no other.
+pub(super) enum ChangeMode {
+    /// Only observe; change nothing.
+    Observe,
+    /// One change at a time, with a joint configuration only where necessary.
     Plain,
-    /// All by way of joint configurations.
+    /// Always use joint configurations.
     Joint,
-    /// The first changes are all asked for at the same time, of everybody who believes to lead.
+    /// Send the first changes concurrently to every node that claims to be leader.
     AtOnce,
 }
 
-/// Each look starts a process on every node. Without a pause, these take the processors from the cluster that is waited for.
-const BETWEEN_LOOKS_MS: u64 = 10;
+/// Each poll starts a process on every node. Faster polling would starve the cluster of CPU time.
+const POLL_INTERVAL_MS: u64 = 10;
 
-const NO_LEADER: &str = "no node says that it leads";
+const NO_LEADER: &str = "no node claims to be leader";
 
 impl<'a> Cluster<'a> {
     pub fn new(node: &'a Node<'_>) -> Cluster<'a> {
@@ -53,32 +53,31 @@ impl<'a> Cluster<'a> {
         let nodes = daemons.filter_map(|(name, daemon)| {
             Some((name.as_str(), daemon.commands.as_ref()?.membership.as_deref()?))
         });
-        // While the nemesis waits here, it ends no other fault, and that one may be what keeps the cluster from changing.
+        // Waiting here delays the end of other faults, which may be what blocks the change.
         let mut others = node.engine.active_besides(node.fault_id());
-        let is_disturbed = others.any(|other| other.resolved.family() != Family::Membership);
-        let settle_ms = node.engine.patience.settle_ms / if is_disturbed { 10 } else { 2 };
-        let patience = Patience { settle_ms, poll_ms: BETWEEN_LOOKS_MS, ..node.engine.patience };
+        let has_other_faults = others.any(|other| other.resolved.family() != Family::Membership);
+        let settle_ms = node.engine.patience.settle_ms / if has_other_faults { 10 } else { 2 };
+        let patience = Patience { settle_ms, poll_ms: POLL_INTERVAL_MS, ..node.engine.patience };
         Cluster {
             node,
             nodes: nodes.collect(),
             patience,
-            said: RefCell::default(),
+            reported: RefCell::default(),
             started: RefCell::default(),
         }
     }
 
-    pub fn commands(&self, node: &str) -> Result<&'a MembershipCommands, Problem> {
+    pub fn commands(&self, node: &str) -> Result<&'a MembershipCommands, StepError> {
         let commands = self.nodes.get(node).copied();
-        Ok(commands
-            .ok_or_else(|| format!("it is not known how the members of {node}'s cluster are changed"))?)
+        Ok(commands.ok_or_else(|| format!("the system does not define membership commands for {node}"))?)
     }
 
-    /// Takes step after step until the nodes of `wanted` are what they are to be; the others are left as they are.
+    /// Takes steps until the nodes in `wanted` have their roles. Other nodes are left unchanged.
     ///
     /// # Errors
-    /// What was missing when patience ended.
-    pub fn settle(&self, wanted: &BTreeMap<String, Standing>, mut manner: Manner) -> Done {
-        // Little patience is renewed for as long as steps succeed.
+    /// Describes the missing change after a timeout.
+    pub fn settle(&self, wanted: &BTreeMap<String, Role>, mut manner: ChangeMode) -> StepResult {
+        // The short timeout is renewed as long as steps succeed.
         let ends_us = machine_us() + self.node.engine.patience.settle_ms / 2 * 1_000;
         loop {
             let mut has_progressed = false;
@@ -91,30 +90,32 @@ impl<'a> Cluster<'a> {
 
     fn take_steps(
         &self,
-        wanted: &BTreeMap<String, Standing>,
-        manner: &mut Manner,
+        wanted: &BTreeMap<String, Role>,
+        manner: &mut ChangeMode,
         has_progressed: &mut bool,
-    ) -> Done {
+    ) -> StepResult {
         let mut missing = String::new();
         let settled = self.patience.wait_for(|| {
             let lists = self.lists();
             let leaders = self.leaders(&lists);
             let Some((leader, members)) = leaders.first() else {
                 NO_LEADER.clone_into(&mut missing);
-                return Ok::<_, Problem>(None);
+                return Ok::<_, StepError>(None);
             };
-            self.said.borrow_mut().push(members.clone());
+            self.reported.borrow_mut().push(members.clone());
             let step = steps::next(members, &self.seen(members, wanted)).unless_newer(members, &lists);
             missing = step.missing();
             let taken = match &step {
                 Step::Settled => return Ok(Some(())),
                 Step::Wait(_) => Ok(()),
-                _ if *manner == Manner::Look => Ok(()),
-                Step::Change(change) if *manner == Manner::AtOnce => {
-                    *manner = Manner::Plain;
+                _ if *manner == ChangeMode::Observe => Ok(()),
+                Step::Change(change) if *manner == ChangeMode::AtOnce => {
+                    *manner = ChangeMode::Plain;
                     self.ask_all_at_once(&leaders, change)
                 }
-                step => self.take(leader, step, *manner == Manner::Joint).map(|()| *has_progressed = true),
+                step => {
+                    self.take(leader, step, *manner == ChangeMode::Joint).map(|()| *has_progressed = true)
+                }
             };
             if let Err(problem) = taken {
                 missing = problem.to_string();
@@ -124,10 +125,10 @@ impl<'a> Cluster<'a> {
         Ok(settled.ok_or(missing)?)
     }
 
-    /// Notes what has become of the fault's nodes, by what the cluster said first and last.
-    pub fn tell_changes(&self) {
-        let said = self.said.borrow();
-        let (Some(first), Some(last)) = (said.first(), said.last()) else { return };
+    /// Records the role changes of the fault's nodes between the first and the last member list.
+    pub fn record_changes(&self) {
+        let reported = self.reported.borrow();
+        let (Some(first), Some(last)) = (reported.first(), reported.last()) else { return };
         for name in self.node.fault.resolved.nodes() {
             let describe = |members: &Members| {
                 let member =
@@ -137,13 +138,13 @@ impl<'a> Cluster<'a> {
             };
             let (before, after) = (describe(first), describe(last));
             if before != after {
-                self.node.saw_on(name, Effect::MemberChanged { before, after });
+                self.node.record_on(name, Effect::MemberChanged { before, after });
             }
         }
     }
 
-    /// Has the fault's node lead, or another one if it does already.
-    pub fn transfer(&self) -> Result<Effect, Problem> {
+    /// Transfers leadership to the fault's node, or away from it if it is the leader.
+    pub fn transfer(&self) -> Result<Effect, StepError> {
         let pending = |detail: &str| Ok(Effect::MembershipPending { detail: detail.to_owned() });
         let leaders = self.leaders(&self.lists());
         let mut leading: BTreeSet<String> = leaders.iter().map(|(leader, _)| leader.clone()).collect();
@@ -155,19 +156,19 @@ impl<'a> Cluster<'a> {
         };
         let line = self.commands(&from)?.transfer.filled(&[("id", &next.id.to_string())]);
         let transferred = run_on(self.node.engine, &from, &line);
-        // Whatever the command said: who leads now and did not? The old leader may not have heard of it yet, nor one before him.
+        // Whatever the command returned, look for a new leader. Deposed leaders may still claim the role.
         let seen_leader = || {
             let leaders = self.leaders(&self.lists()).into_iter().map(|(leader, _)| leader).collect();
-            Ok::<_, Problem>(steps::new_among(&mut leading, leaders))
+            Ok::<_, StepError>(steps::new_among(&mut leading, leaders))
         };
         match (self.patience.wait_for(seen_leader)?, transferred) {
             (Some(to), _) => Ok(Effect::LeadershipMoved { from, to }),
             (None, Err(problem)) => pending(&problem.to_string()),
-            (None, Ok(_)) => pending("no other node leads"),
+            (None, Ok(_)) => pending("no other node became leader"),
         }
     }
 
-    /// The members, as each node that answers knows them.
+    /// Returns the member list of each node that responds.
     fn lists(&self) -> Vec<Members> {
         let (engine, fault) = (self.node.engine, self.node.fault);
         let list = |name: &str, commands: &MembershipCommands| {
@@ -180,9 +181,9 @@ impl<'a> Cluster<'a> {
         })
     }
 
-    /// The nodes that say that they lead, with the members that they know: the most credible first.
+    /// Returns the nodes that claim to be leader, with their member lists: committed and newest first.
     fn leaders(&self, lists: &[Members]) -> Vec<(String, Members)> {
-        // A node may answer with what its leader told it.
+        // A node may forward its leader's response.
         let of_leaders = lists.iter().filter(|members| members.leader == Some(members.node));
         let named = of_leaders.filter_map(|members| Some((self.name_of(members)?, members.clone())));
         let mut leaders: Vec<(String, Members)> = named.collect();
@@ -192,29 +193,29 @@ impl<'a> Cluster<'a> {
         leaders
     }
 
-    /// The node on which the member runs that says so.
+    /// Returns the name of the node that reported this list.
     fn name_of(&self, members: &Members) -> Option<String> {
         let member = members.members.iter().find(|member| member.id == members.node)?;
         let node = self.nodes.iter().find(|(_, commands)| commands.address == member.address);
         node.map(|(name, _)| (*name).to_owned())
     }
 
-    /// The nodes that are to be something; those that have to change are asked who they are.
-    fn seen(&self, members: &Members, wanted: &BTreeMap<String, Standing>) -> BTreeMap<String, steps::Node> {
+    /// Returns the planner's view of the nodes in `wanted`. Those that must be added or promoted are asked for their member id.
+    fn seen(&self, members: &Members, wanted: &BTreeMap<String, Role>) -> BTreeMap<String, steps::Node> {
         let node = |(name, commands): (&&str, &&MembershipCommands)| {
             let wanted = *wanted.get(*name)?;
-            let is_to_grow = members.standing_at(&commands.address) < wanted;
-            let said = || ask((self.node.engine, self.node.fault), name, &commands.identify.command);
-            let said = is_to_grow.then(said).flatten();
-            let said = said.and_then(|said| commands.identify.find(&said)?.parse().ok());
-            // One that was started here a moment ago does not answer yet.
-            let identity = said.or_else(|| self.started.borrow().get(*name).copied());
+            let needs_promotion = members.standing_at(&commands.address) < wanted;
+            let reported = || ask((self.node.engine, self.node.fault), name, &commands.identify.command);
+            let reported = needs_promotion.then(reported).flatten();
+            let reported = reported.and_then(|reported| commands.identify.find(&reported)?.parse().ok());
+            // A process that was just started does not respond yet.
+            let identity = reported.or_else(|| self.started.borrow().get(*name).copied());
             Some(((*name).to_owned(), steps::Node { address: commands.address.clone(), wanted, identity }))
         };
         self.nodes.iter().filter_map(node).collect()
     }
 
-    fn take(&self, leader: &str, step: &Step, joint: bool) -> Done {
+    fn take(&self, leader: &str, step: &Step, joint: bool) -> StepResult {
         let commands = self.commands(leader)?;
         let line = match step {
             Step::Settled | Step::Wait(_) => return Ok(()),
@@ -228,16 +229,15 @@ impl<'a> Cluster<'a> {
         run_on(self.node.engine, leader, &line).map(drop)
     }
 
-    /// Asks everybody who leads, as he believes, for every change by itself, all at the same moment. A correct cluster makes one
-    /// after the other.
-    fn ask_all_at_once(&self, leaders: &[(String, Members)], change: &Change) -> Done {
+    /// Sends every removal to every claimed leader concurrently. A correct cluster serializes them.
+    fn ask_all_at_once(&self, leaders: &[(String, Members)], change: &Change) -> StepResult {
         let engine = self.node.engine;
         std::thread::scope(|threads| {
             for (leader, _) in leaders {
                 for id in &change.remove {
                     let change = Change { remove: vec![*id], ..Change::default() };
                     let line = line(self.commands(leader)?, &change, false);
-                    // What came of it is seen by looking.
+                    // The next poll shows the outcome.
                     threads.spawn(move || run_on(engine, leader, &line));
                 }
             }
@@ -245,8 +245,8 @@ impl<'a> Cluster<'a> {
         })
     }
 
-    /// Ends a node's process, empties its disk, and starts it as a new member that waits to be added.
-    fn start_as_member(&self, name: &str, id: u64) -> Done {
+    /// Kills a node, wipes its data, and restarts it as a new member that waits to be added.
+    fn start_as_member(&self, name: &str, id: u64) -> StepResult {
         let (node, commands) = (Node::new(self.node.engine, self.node.fault, name)?, self.commands(name)?);
         if node.is_held_down() {
             return Err(format!("{name} is held down by another fault").into());
@@ -255,29 +255,29 @@ impl<'a> Cluster<'a> {
         empty(node.host, &commands.data_directory)?;
         let args = CommandLine(commands.joiner_args.clone()).filled(&[("id", &id.to_string())]).0;
         let daemon = DaemonSpec { args, ..node.daemon()?.clone() };
-        // Before it is: whoever starts this node from now on must start this member.
+        // Journal first: any later restart must use the new member's arguments.
         let daemons = BTreeMap::from([(name.to_owned(), daemon.clone())]);
         let mut journal = node.engine.journal.lock().unwrap_or_else(PoisonError::into_inner);
         journal.append(&Entry::Daemons { daemons })?;
         self.started.borrow_mut().insert(name.to_owned(), id);
-        self.node.starts_from_now_on(name, daemon.clone());
+        self.node.set_daemon_spec(name, daemon.clone());
         node.host.start_daemon(&daemon)?;
         Ok(())
     }
 }
 
-fn run_on(engine: &Engine, node: &str, line: &CommandLine) -> Result<String, Problem> {
+fn run_on(engine: &Engine, node: &str, line: &CommandLine) -> Result<String, StepError> {
     Ok(run(engine.host(node)?, line)?)
 }
 
-/// The same, if the node's process runs, or is only short of its processor.
+/// Runs a command on a node whose daemon is running or merely throttled.
 fn ask((engine, fault): (&Engine, &ActiveFault), node: &str, line: &CommandLine) -> Option<String> {
     let node = Node::new(engine, fault, node).ok()?;
     let living = node.living().ok()??;
     (!is_suspended(&node, living)).then(|| run(node.host, line).ok())?
 }
 
-/// The command line of a change: a plain one if there is one for it, and a joint one otherwise or if that is asked for.
+/// Returns the command for a change: a single-step one if possible, unless `joint` is set.
 fn line(commands: &MembershipCommands, change: &Change, joint: bool) -> CommandLine {
     let plain = match (&change.promote[..], &change.remove[..], &change.demote[..]) {
         ([id], [], []) => Some((&commands.promote, id)),
@@ -302,7 +302,7 @@ fn line(commands: &MembershipCommands, change: &Change, joint: bool) -> CommandL
 mod tests {
     use super::*;
     use crate::evidence::{Limit, LimitMechanism};
-    use crate::fake::{as_hosts, fake_host, seen_fault};
+    use crate::fake::{as_hosts, fake_host, observed_fault};
     use crate::faults::{Fault, ResourceFault};
     use crate::host::{Host, Signal};
     use crate::journal::Journal;
@@ -312,11 +312,11 @@ mod tests {
         let host = fake_host(1);
         let process = host.daemon().unwrap().unwrap();
         let target = || vec!["n1".to_owned()];
-        let pause = seen_fault(Fault::Pause { target: target() }, Effect::ProcessStopped { process });
+        let pause = observed_fault(Fault::Pause { target: target() }, Effect::ProcessStopped { process });
         let place = "/var/store/processor.json".to_owned();
         let limit = Limit { process, by: LimitMechanism::Signals, place, back_to: None };
-        let shortage = Fault::Resource { target: target(), fault: ResourceFault::CpuPercent(5) };
-        let shortage = seen_fault(shortage, Effect::LimitPlanned(limit));
+        let throttle = Fault::Resource { target: target(), fault: ResourceFault::CpuPercent(5) };
+        let throttle = observed_fault(throttle, Effect::LimitPlanned(limit));
         let is_asked = |others: &[&ActiveFault]| {
             let directory = tempfile::tempdir().unwrap();
             let tag = "cluster".parse().unwrap();
@@ -334,10 +334,10 @@ mod tests {
         };
         assert!(is_asked(&[]));
         host.signal(process, Signal::Stop).unwrap();
-        assert!(!is_asked(&[]), "nobody knows when it goes on");
-        assert!(is_asked(&[&shortage]), "it goes on in a moment");
-        assert!(!is_asked(&[&shortage, &pause]), "not before the pause ends");
+        assert!(!is_asked(&[]), "it is stopped indefinitely");
+        assert!(is_asked(&[&throttle]), "it is only throttled");
+        assert!(!is_asked(&[&throttle, &pause]), "not before the pause ends");
         host.crash();
-        assert!(!is_asked(&[&shortage]));
+        assert!(!is_asked(&[&throttle]));
     }
 }

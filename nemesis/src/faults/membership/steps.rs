@@ -1,32 +1,29 @@
-//! What is to be done next so that the members are those that are wanted. Pure: what was seen of the cluster goes in, one step comes
-//! out.
+//! Computes the next step towards the desired membership. Pure and stateless.
 //!
-//! Nothing is remembered between two steps. A change whose outcome nobody told (no answer in time, the nemesis died) is resolved
-//! by looking: the next step follows from what the cluster says then, whoever made it so. A change that is under way, joint or not committed
-//! yet, is waited for.
+//! The step depends only on the cluster's reported state, so a change with an unknown outcome (a timeout, a dead nemesis) is
+//! resolved by the next poll. A joint or uncommitted change is waited for.
 //!
-//! A node that was removed comes back as a new member, under an id above all that ever were, on an empty disk, first
-//! without a vote (`docs/decisions/004`): its process is started again as that member, then it is added, then it gets its vote.
-//! Which member a process is, it says itself.
+//! A removed node rejoins as a new member, with a never-used id and an empty disk (`docs/decisions/004`): its process is
+//! restarted under that id, added as a learner, and then promoted. Each process reports its own member id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-/// What a command prints that lists the members: see [`MembershipCommands::list`](crate::commands::MembershipCommands::list).
+/// The output of [`MembershipCommands::list`](crate::commands::MembershipCommands::list).
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Members {
-    /// Who says so.
+    /// The member that reported this list.
     pub node: u64,
-    /// Who leads, as far as it knows.
+    /// The leader, as far as that member knows.
     pub leader: Option<u64>,
     pub members: Vec<Member>,
-    /// A change of several members at once is under way.
+    /// Whether this is a joint configuration.
     pub joint: bool,
-    /// Where in the log this is written, and whether that is committed.
+    /// Log index of the configuration.
     pub index: u64,
     pub committed: bool,
-    /// Ids up to this one are used up.
+    /// Highest member id ever used.
     pub last_id: u64,
 }
 
@@ -34,13 +31,13 @@ pub(super) struct Members {
 pub(super) struct Member {
     pub id: u64,
     pub address: String,
-    /// `voter`, `learner`, or something in between.
+    /// `voter`, `learner`, or a transitional state.
     pub role: String,
 }
 
-/// What a node is, or is to be, to the cluster. In order: the more, the greater.
+/// A node's role in the cluster, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Standing {
+pub(super) enum Role {
     Out,
     Learner,
     Voter,
@@ -48,10 +45,10 @@ pub(super) enum Standing {
 
 #[derive(Clone, Debug)]
 pub(super) struct Node {
-    /// Where it is reached, as members are listed.
+    /// Its address, as it appears in the member list.
     pub address: String,
-    pub wanted: Standing,
-    /// Which member its process says to be; `None` if it does not say.
+    pub wanted: Role,
+    /// The member id that its process reports, if it responds.
     pub identity: Option<u64>,
 }
 
@@ -59,26 +56,26 @@ pub(super) struct Node {
 pub(super) enum Step {
     Settled,
     Wait(String),
-    /// The node's process is to begin again, empty, as this member.
+    /// Restart the node with an empty disk as this member.
     Start {
         node: String,
         id: u64,
     },
-    /// The node is to become a member without a vote.
+    /// Add the node as a learner.
     Add {
         node: String,
         id: u64,
     },
-    /// The members' votes are to be changed.
+    /// Promote, demote or remove members.
     Change(Change),
 }
 
 impl Step {
-    /// The same, but nothing is settled while one of the members of `believed` has a newer list. That change may be committed yet: `believed` may
-    /// be the list of a leader that was deposed, and does not know it. Other nodes do not count: no leader will correct their lists.
+    /// Turns `Settled` into `Wait` if a member of `believed` has a newer list: `believed` may come from a deposed leader, and the
+    /// newer change may still commit. Non-members are ignored, because no leader will correct their lists.
     pub fn unless_newer(self, believed: &Members, lists: &[Members]) -> Step {
         let is_of_member = |list: &&Members| believed.members.iter().any(|member| member.id == list.node);
-        // A snapshot can give the same list a higher index.
+        // A snapshot can give an unchanged list a higher index.
         let is_newer = |list: &&Members| list.index > believed.index && list.members != believed.members;
         match lists.iter().filter(is_of_member).find(is_newer) {
             Some(newer) if self == Step::Settled => Step::in_progress(newer),
@@ -90,7 +87,7 @@ impl Step {
         Step::Wait(format!("a change at index {} is in progress", members.index))
     }
 
-    /// What is not yet as it is to be, in words.
+    /// Describes what remains to be done.
     pub fn missing(&self) -> String {
         match self {
             Step::Settled => String::new(),
@@ -108,7 +105,7 @@ impl Step {
     }
 }
 
-/// Members, by id, that get a vote, lose it, or are members no more.
+/// The ids of the members to promote, remove and demote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Change {
     pub promote: Vec<u64>,
@@ -121,16 +118,16 @@ impl Members {
         self.members.iter().find(|member| member.address == address)
     }
 
-    pub fn standing_at(&self, address: &str) -> Standing {
+    pub fn standing_at(&self, address: &str) -> Role {
         match self.member_at(address).map(|member| member.role.as_str()) {
-            None => Standing::Out,
-            Some("voter") => Standing::Voter,
-            Some(_) => Standing::Learner,
+            None => Role::Out,
+            Some("voter") => Role::Voter,
+            Some(_) => Role::Learner,
         }
     }
 }
 
-/// The next step. Those who are to go, go first: who comes back needs the votes of a cluster that works.
+/// Returns the next step. Removals come first, because adding a member needs a working quorum.
 pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
     if members.joint || !members.committed {
         return Step::in_progress(members);
@@ -140,15 +137,15 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
     for (name, node) in nodes {
         let is = members.standing_at(&node.address);
         match (members.member_at(&node.address), node.wanted) {
-            (None, Standing::Out) => {}
+            (None, Role::Out) => {}
             (None, _) => newcomers.push((name, node)),
-            (Some(member), Standing::Out) => change.remove.push(member.id),
-            (Some(member), Standing::Learner) if is == Standing::Voter => change.demote.push(member.id),
-            (Some(member), Standing::Voter) if is == Standing::Learner => match node.identity {
+            (Some(member), Role::Out) => change.remove.push(member.id),
+            (Some(member), Role::Learner) if is == Role::Voter => change.demote.push(member.id),
+            (Some(member), Role::Voter) if is == Role::Learner => match node.identity {
                 Some(id) if id == member.id => change.promote.push(member.id),
                 Some(_) => return Step::Start { node: name.clone(), id: member.id },
                 None => {
-                    return Step::Wait(format!("{name} does not say that it is member {}", member.id));
+                    return Step::Wait(format!("{name} does not identify as member {}", member.id));
                 }
             },
             (Some(_), _) => {}
@@ -165,8 +162,8 @@ pub(super) fn next(members: &Members, nodes: &BTreeMap<String, Node>) -> Step {
     }
 }
 
-/// The first of those who say that they lead who did not when that was looked at before. `leading`: those who have said so since the first
-/// look, without a break; whoever has ceased to, and leads again, is new.
+/// Returns the first of `leaders` that is not in `leading`, the set of nodes that have claimed leadership continuously since the
+/// first poll. A node that stepped down and was re-elected is new.
 pub(super) fn new_among(leading: &mut BTreeSet<String>, leaders: Vec<String>) -> Option<String> {
     leading.retain(|leader| leaders.contains(leader));
     leaders.into_iter().find(|leader| !leading.contains(leader))
@@ -180,7 +177,7 @@ mod tests {
 
     use super::*;
 
-    /// A cluster that does what it is told, and sometimes does not say so, or does not do it and does not say so either.
+    /// A model cluster. The property test drops steps at random.
     struct Cluster {
         members: Members,
         nodes: BTreeMap<String, Node>,
@@ -201,18 +198,17 @@ mod tests {
             committed: true,
             last_id: count,
         };
-        let node = |id| {
-            (format!("n{id}"), Node { address: address(id), wanted: Standing::Voter, identity: Some(id) })
-        };
+        let node =
+            |id| (format!("n{id}"), Node { address: address(id), wanted: Role::Voter, identity: Some(id) });
         Cluster { members, nodes: (1..=count).map(node).collect() }
     }
 
     impl Cluster {
-        fn want(&mut self, node: &str, wanted: Standing) {
+        fn want(&mut self, node: &str, wanted: Role) {
             self.nodes.get_mut(node).unwrap().wanted = wanted;
         }
 
-        fn standing(&self, node: &str) -> Standing {
+        fn standing(&self, node: &str) -> Role {
             self.members.standing_at(&self.nodes[node].address)
         }
 
@@ -233,7 +229,7 @@ mod tests {
                             let identities = self.nodes.values().map(|node| node.identity);
                             assert!(
                                 identities.into_iter().any(|id| id == Some(member.id)),
-                                "a vote for nobody"
+                                "promoted a member without a process"
                             );
                             member.role = "voter".to_owned();
                         }
@@ -258,20 +254,20 @@ mod tests {
         assert_eq!(step(&old, &Members { index: 1, ..new.clone() }), Step::Settled);
         assert_eq!(step(&old, &Members { node: 4, ..new.clone() }), Step::Settled, "not a member");
         assert_eq!(step(&old, &Members { index: 9, ..old.members.clone() }), Step::Settled, "a snapshot");
-        // Changes are still asked for: a correct cluster refuses those that are not safe.
-        old.want("n2", Standing::Out);
+        // Changes are still requested: a correct cluster rejects unsafe ones.
+        old.want("n2", Role::Out);
         assert!(matches!(step(&old, &new), Step::Change(_)));
     }
 
     #[test]
     fn a_node_that_was_removed_comes_back_as_another_member_on_an_empty_disk() {
         let mut cluster = cluster(3);
-        cluster.want("n2", Standing::Out);
+        cluster.want("n2", Role::Out);
         let remove = Change { remove: vec![2], ..Change::default() };
         assert_eq!(next(&cluster.members, &cluster.nodes), Step::Change(remove.clone()));
         cluster.apply(&Step::Change(remove));
         assert_eq!(next(&cluster.members, &cluster.nodes), Step::Settled);
-        cluster.want("n2", Standing::Voter);
+        cluster.want("n2", Role::Voter);
         let steps = [
             Step::Start { node: "n2".to_owned(), id: 4 },
             Step::Add { node: "n2".to_owned(), id: 4 },
@@ -287,7 +283,7 @@ mod tests {
     #[test]
     fn the_next_step_waits_for_a_change_under_way_and_for_a_member_that_does_not_answer() {
         let mut cluster = cluster(3);
-        cluster.want("n2", Standing::Learner);
+        cluster.want("n2", Role::Learner);
         for (joint, committed) in [(true, true), (false, false)] {
             let members = Members { joint, committed, ..cluster.members.clone() };
             assert!(matches!(next(&members, &cluster.nodes), Step::Wait(_)));
@@ -295,7 +291,7 @@ mod tests {
         let demote = Step::Change(Change { demote: vec![2], ..Change::default() });
         assert_eq!(next(&cluster.members, &cluster.nodes), demote);
         cluster.apply(&demote);
-        cluster.want("n2", Standing::Voter);
+        cluster.want("n2", Role::Voter);
         cluster.nodes.get_mut("n2").unwrap().identity = None;
         assert!(matches!(next(&cluster.members, &cluster.nodes), Step::Wait(_)));
     }
@@ -313,14 +309,14 @@ mod tests {
     proptest! {
         #[test]
         fn every_membership_is_reached_although_half_of_the_outcomes_are_unknown(
-            seed in any::<u64>(), wishes in prop::collection::vec((1..=5_u64, 0..3_u8), 1..8)
+            seed in any::<u64>(), goals in prop::collection::vec((1..=5_u64, 0..3_u8), 1..8)
         ) {
             let mut rng = Seed(seed).rng();
             let mut cluster = cluster(5);
-            for (number, standing) in wishes {
-                let wanted = [Standing::Out, Standing::Learner, Standing::Voter][usize::from(standing)];
+            for (number, standing) in goals {
+                let wanted = [Role::Out, Role::Learner, Role::Voter][usize::from(standing)];
                 cluster.want(&format!("n{number}"), wanted);
-                // From time to time it is given up and something else is wanted.
+                // Sometimes the goal changes before it is reached.
                 for _ in 0..rng.random_range(0..60) {
                     let step = next(&cluster.members, &cluster.nodes);
                     if rng.random() {
@@ -339,7 +335,6 @@ mod tests {
                 prop_assert!(steps < 50, "{step:?}");
             }
             for (name, node) in &cluster.nodes {
-                // A learner that is to be nothing more is left as it is, and so is a voter that came back.
                 prop_assert_eq!(cluster.standing(name), node.wanted, "{}", name);
             }
         }

@@ -1,11 +1,10 @@
-//! Control groups (cgroups(7)) that limit the memory of single processes: where one can be made for a process, and making, filling and removing it.
+//! Creates, populates and removes the memory cgroups (cgroups(7)) of single processes.
 //!
-//! One is made for each process, with a name that has the run's tag and the process in it, so that what other runs and
-//! other people have made is never touched. In the first version it is made below the group that the process is in, whose limits go on to
-//! hold; in the second one, where a group with processes gives no controllers to groups below it, beside that, and only where the group
-//! above gives the controller to its children already: what others have set up is not changed.
+//! Each cgroup's name has the run tag and the process identity, so others' cgroups are never touched. With v1 it is a child of
+//! the process's current cgroup, whose limits still apply. With v2 it is a sibling, because a cgroup with processes cannot
+//! delegate controllers, and it is created only if the parent already delegates the memory controller.
 //!
-//! Files of control groups are written by a shell: they must be opened as they are, and not replaced.
+//! Control files are written through a shell, because they must be written in place rather than replaced.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -13,13 +12,13 @@ use std::time::Duration;
 
 use super::{cat, limit_in};
 use crate::evidence::{Limit, LimitMechanism};
-use crate::faults::injector::{Done, Node, Problem};
+use crate::faults::injector::{Node, StepError, StepResult};
 use crate::host::{Host, ProcessIdentity};
 use crate::journal::JournalState;
 use crate::poll::Patience;
 
-/// Where a group of its own can be made for a process; `None` if it cannot.
-pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<Limit>, Problem> {
+/// Plans a new cgroup for a process; `None` if none can be created.
+pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<Limit>, StepError> {
     let groups = cat(node.host, &format!("/proc/{}/cgroup", process.pid))?;
     let mounts = cat(node.host, "/proc/self/mountinfo")?;
     let Some((by, directory)) = current(&mounts, &groups) else { return Ok(None) };
@@ -29,24 +28,24 @@ pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<L
     };
     let ProcessIdentity { pid, start_ticks } = process;
     let place = format!("{above}/labrys-{}-{}-{pid}-{start_ticks}", node.engine.run_tag, node.name);
-    let can_be_made = node.host.run("sh", &["-c", CAN_BE_MADE, "sh", above]).is_ok();
-    Ok(can_be_made.then_some(Limit { process, by, place, back_to: Some(directory) }))
+    let can_create = node.host.run("sh", &["-c", CAN_CREATE, "sh", above]).is_ok();
+    Ok(can_create.then_some(Limit { process, by, place, back_to: Some(directory) }))
 }
 
-/// Of the second version, the file with the controllers that a group gives to its children tells whether it is one of them.
-const CAN_BE_MADE: &str = "[ -w \"$1\" ] && [ -w \"$1/cgroup.procs\" ] && \
+/// Tests whether a cgroup is writable and, with v2, delegates the memory controller.
+const CAN_CREATE: &str = "[ -w \"$1\" ] && [ -w \"$1/cgroup.procs\" ] && \
     { [ ! -e \"$1/cgroup.subtree_control\" ] || grep -qw memory \"$1/cgroup.subtree_control\"; }";
 
 fn parent(directory: &str) -> &str {
     directory.rsplit_once('/').map_or("", |(above, _)| above)
 }
 
-/// From `/proc/self/mountinfo` (proc(5)) and `/proc/PID/cgroup` (cgroups(7)): the group that counts the memory of the process.
+/// Finds a process's memory cgroup from `/proc/self/mountinfo` (proc(5)) and `/proc/PID/cgroup` (cgroups(7)).
 fn current(mounts: &str, groups: &str) -> Option<(LimitMechanism, String)> {
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
-    let line = |is_it: fn(&str) -> bool| {
+    let line = |matches: fn(&str) -> bool| {
         let mut lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-        lines.find(|(controllers, _)| is_it(controllers)).map(|(_, path)| path)
+        lines.find(|(controllers, _)| matches(controllers)).map(|(_, path)| path)
     };
     let first = mount(mounts, "cgroup", has_memory).zip(line(has_memory));
     let second = || mount(mounts, "cgroup2", |_| true).zip(line(str::is_empty));
@@ -54,12 +53,12 @@ fn current(mounts: &str, groups: &str) -> Option<(LimitMechanism, String)> {
         Some(found) => (LimitMechanism::CgroupV1, found),
         None => (LimitMechanism::CgroupV2, second()?),
     };
-    // In a container the mount shows a part of the hierarchy only; what is outside of it cannot be reached.
+    // A container may mount only a subtree; cgroups outside it are unreachable.
     let path = if root == "/" { path } else { path.strip_prefix(root)? };
     (!path.starts_with("/..")).then(|| (by, format!("{mounted_at}{}", path.trim_end_matches('/'))))
 }
 
-/// Which part of a hierarchy is mounted, and where. The file system's own options name a hierarchy's controllers.
+/// Returns the root and mount point of a hierarchy. The superblock options list its controllers.
 fn mount<'m>(mounts: &'m str, kind: &str, has: fn(&str) -> bool) -> Option<(&'m str, &'m str)> {
     mounts.lines().find_map(|line| {
         let (place, system) = line.split_once(" - ")?;
@@ -69,48 +68,48 @@ fn mount<'m>(mounts: &'m str, kind: &str, has: fn(&str) -> bool) -> Option<(&'m 
     })
 }
 
-pub(super) fn set(host: &dyn Host, cgroup: &str, file: &str, text: &str) -> Done {
+pub(super) fn set(host: &dyn Host, cgroup: &str, file: &str, text: &str) -> StepResult {
     host.run("sh", &["-c", "printf '%s\\n' \"$2\" > \"$1\"", "sh", &format!("{cgroup}/{file}"), text])?;
     Ok(())
 }
 
-pub(super) fn get(host: &dyn Host, cgroup: &str, file: &str) -> Result<String, Problem> {
+pub(super) fn get(host: &dyn Host, cgroup: &str, file: &str) -> Result<String, StepError> {
     Ok(cat(host, &format!("{cgroup}/{file}"))?.trim().to_owned())
 }
 
-/// The number after a name in one of its files.
-pub(super) fn count(host: &dyn Host, cgroup: &str, file: &str, name: &str) -> Result<u64, Problem> {
+/// Reads a named counter from a cgroup's file.
+pub(super) fn count(host: &dyn Host, cgroup: &str, file: &str, name: &str) -> Result<u64, StepError> {
     let number = number_after(&get(host, cgroup, file)?, name);
     Ok(number.ok_or_else(|| format!("{cgroup}/{file} has no `{name}`"))?)
 }
 
-/// The number after a name in lines of names and numbers.
+/// Finds a value in `name value` lines.
 pub(super) fn number_after(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().filter_map(|line| line.split_once(' '));
     lines.find(|(key, _)| *key == name).and_then(|(_, number)| number.trim().parse().ok())
 }
 
-/// Moves whoever is in it back to where the process came from, and removes it, if it is there. What it had begun is in it as well.
-pub(super) fn remove(node: &Node<'_>, limit: &Limit) -> Done {
+/// Moves all processes, including new children, back to the original cgroup, and removes this one if it exists.
+pub(super) fn remove(node: &Node<'_>, limit: &Limit) -> StepResult {
     let back_to = limit.back_to.as_deref().unwrap_or_else(|| parent(&limit.place));
-    let mut last = String::new();
+    let mut last_error = String::new();
     let removed = node.engine.patience.wait_for(|| {
-        // A process that ends just now stays in its group for a moment.
+        // An exiting process stays in its cgroup for a moment.
         let run = node.host.run("sh", &["-c", REMOVE, "sh", &limit.place, back_to]);
-        last = run.as_ref().err().map(ToString::to_string).unwrap_or_default();
-        Ok::<_, Problem>(run.is_ok().then_some(()))
+        last_error = run.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        Ok::<_, StepError>(run.is_ok().then_some(()))
     })?;
-    Ok(removed.ok_or_else(|| format!("its control group cannot be removed: {last}"))?)
+    Ok(removed.ok_or_else(|| format!("its control group cannot be removed: {last_error}"))?)
 }
 
 const REMOVE: &str = "[ -d \"$1\" ] || exit 0; \
     while read -r process; do echo \"$process\" > \"$2/cgroup.procs\" || :; done < \"$1/cgroup.procs\"; rmdir -- \"$1\"";
 
-/// Removes the control groups that a journal has outstanding, of a run whose processes have all died with their namespaces; those that
-/// there were. Idempotent. A path without the run's tag in its name is nobody's business here.
+/// Removes the journal's outstanding cgroups after the run's processes have died, and returns those that existed. Idempotent.
+/// Ignores paths whose name lacks the run tag.
 ///
 /// # Errors
-/// One is there and cannot be removed, also after `within`: somebody is in it still, or it needs more rights.
+/// A cgroup could not be removed within `within`: it still has processes, or permission is denied.
 pub fn remove_control_groups(state: &JournalState, within: Duration) -> std::io::Result<Vec<PathBuf>> {
     let Some(run) = &state.run else { return Ok(Vec::new()) };
     let ours = format!("labrys-{}-", run.run_tag);
@@ -126,20 +125,20 @@ pub fn remove_control_groups(state: &JournalState, within: Duration) -> std::io:
     let patience = Patience { settle_ms, ..Patience::default() };
     let mut removed = Vec::new();
     for group in groups.filter(is_ours) {
-        let mut last = String::new();
+        let mut last_error = String::new();
         let gone = patience.wait_for(|| match std::fs::remove_dir(&group) {
             Ok(()) => {
                 removed.push(group.clone());
                 Ok(Some(()))
             }
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Some(())),
-            // Processes that have just been killed are in it for a moment.
+            // Killed processes stay in it for a moment.
             Err(error) => {
-                last = error.to_string();
+                last_error = error.to_string();
                 Ok::<_, std::io::Error>(None)
             }
         })?;
-        gone.ok_or_else(|| std::io::Error::other(format!("{}: {last}", group.display())))?;
+        gone.ok_or_else(|| std::io::Error::other(format!("{}: {last_error}", group.display())))?;
     }
     Ok(removed)
 }
@@ -148,7 +147,7 @@ pub fn remove_control_groups(state: &JournalState, within: Duration) -> std::io:
 mod tests {
     use super::*;
     use crate::evidence::Effect;
-    use crate::fake::seen_fault;
+    use crate::fake::observed_fault;
     use crate::faults::{Fault, ResourceFault};
     use crate::journal::RunIdentity;
 
@@ -164,7 +163,7 @@ mod tests {
             let limit = Limit { process, by: LimitMechanism::CgroupV1, place, back_to: Some("/".to_owned()) };
             let fault = ResourceFault::MemoryMarginKib(64);
             let fault = Fault::Resource { target: vec!["n1".to_owned()], fault };
-            seen_fault(fault, Effect::LimitPlanned(limit))
+            observed_fault(fault, Effect::LimitPlanned(limit))
         };
         let run = RunIdentity { run_tag: "t".parse().unwrap(), testbed: serde_json::Value::Null };
         let outstanding = [(3, fault(&ours)), (4, fault(&theirs))].into();

@@ -1,21 +1,20 @@
-//! Time of a processor: the process gets so many hundredths of one, and stands still for the rest of each tenth of a second.
+//! CPU faults: each process of the node gets a percentage of one CPU, and is stopped for the rest of every 100 ms.
 //!
-//! A process of its own stops it and continues it ([`crate::limit_cpu`]), which takes no privilege to do. It measures what the process uses and
-//! keeps it from no more than that, so one that wants little does not notice; the effect is that it was kept from running, and what it
-//! had of the processor stands beside it.
+//! An unprivileged helper process does the throttling ([`crate::limit_cpu`]). A process that stays below its share is unaffected.
+//! The evidence is the number of stops and the CPU time used.
 //!
-//! Where faults overlap on a process, it gets the least of what they say; so what it gets is a function of the set of its faults.
+//! When faults overlap, the lowest share applies, so the limit is a function of the set of active faults.
 //!
-//! Who stops others must leave those alone that a *pause* holds, and a pause must find nobody who continues what it has stopped:
-//! so a pause first tells that process, waits until it knows, and tells it again when the pause is over; see
-//! [`tell_cpu_limiters`]. Should it die, what it had stopped is continued when the fault ends, unless a pause holds it.
+//! The limiter must not resume a process that a *pause* holds. A pause therefore notifies it before stopping the process, waits
+//! for the acknowledgement, and notifies it again at the end; see [`notify_cpu_limiters`]. If the limiter dies, undo resumes the
+//! process unless it is paused.
 
 use std::path::PathBuf;
 
 use super::{ResourceFault, fault_of, limit_in, others_with, plan, planned};
 use crate::cpu_limiter::{CpuLimitAnswer, CpuLimitCommand};
 use crate::evidence::{Effect, Limit, LimitMechanism};
-use crate::faults::injector::{Done, Injector, Node, Problem};
+use crate::faults::injector::{Injector, Node, StepError, StepResult};
 use crate::faults::pause::is_paused;
 use crate::files::{answer_file, read_json, remove, remove_answer, start_process};
 use crate::host::{ProcessIdentity, ProcessState};
@@ -23,14 +22,14 @@ use crate::host::{ProcessIdentity, ProcessState};
 pub(super) struct Cpu;
 
 impl Injector for Cpu {
-    fn check(&self, node: &Node<'_>) -> Done {
+    fn check(&self, node: &Node<'_>) -> StepResult {
         if node.engine.programs.cpu.is_empty() {
-            return Err("this nemesis has no command to start the process that limits CPU time".into());
+            return Err("no CPU limiter program is configured".into());
         }
         node.daemon().map(drop)
     }
 
-    fn prepare(&self, node: &Node<'_>) -> Done {
+    fn prepare(&self, node: &Node<'_>) -> StepResult {
         plan(node, |process| {
             let ProcessIdentity { pid, start_ticks } = process;
             let name = format!("processor-{}-{pid}-{start_ticks}.json", node.engine.run_tag);
@@ -39,19 +38,19 @@ impl Injector for Cpu {
         })
     }
 
-    fn apply(&self, node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
-        let given =
-            CpuLimiter::new(node, limit).send(least(node, limit, true), is_paused(node, limit.process));
-        node.unless_gone(limit.process, given).map(drop)
+        let sent = CpuLimiter::new(node, limit)
+            .send(lowest_share(node, limit, true), is_paused(node, limit.process));
+        node.unless_gone(limit.process, sent).map(drop)
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
+    fn verify(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
         let process = limit.process;
         let answer = CpuLimiter::new(node, limit).living()?;
-        let expected = least(node, limit, true);
-        node.saw(match answer.filter(|answer| Some(answer.percent) == expected) {
+        let expected = lowest_share(node, limit, true);
+        node.record(match answer.filter(|answer| Some(answer.percent) == expected) {
             _ if node.is_gone(process)? => Effect::NoProcess,
             Some(CpuLimitAnswer { percent, stops: times, used_ms, at_ms, .. }) => {
                 Effect::CpuLimited { process, percent, times, used_ms, at_ms }
@@ -63,32 +62,32 @@ impl Injector for Cpu {
         Ok(())
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
+    fn undo(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
         let (process, cpu_limiter) = (limit.process, CpuLimiter::new(node, limit));
-        // What cannot be told any more is no reason to leave the fault.
-        let _ = tell_use(node, &cpu_limiter);
-        if let Some(percent) = least(node, limit, false) {
-            let given = cpu_limiter.send(Some(percent), is_paused(node, process));
-            node.unless_gone(process, given)?;
-            node.saw(Effect::StillHeld);
+        // Missing evidence must not prevent the undo.
+        let _ = record_usage(node, &cpu_limiter);
+        if let Some(percent) = lowest_share(node, limit, false) {
+            let sent = cpu_limiter.send(Some(percent), is_paused(node, process));
+            node.unless_gone(process, sent)?;
+            node.record(Effect::StillHeld);
             return Ok(());
         }
         cpu_limiter.end()?;
         if !is_paused(node, process) && !node.is_gone(process)? {
-            node.go_on(process)?;
+            node.resume(process)?;
         }
         Ok(())
     }
 
-    /// That it goes on has been seen.
-    fn verify_undone(&self, _node: &Node<'_>) -> Done {
+    /// `undo` has already verified that the process runs.
+    fn verify_undone(&self, _node: &Node<'_>) -> StepResult {
         Ok(())
     }
 }
 
-/// The least share that the faults on a process say, in percent, this one's too if it counts; `None` if there are none.
-fn least(node: &Node<'_>, limit: &Limit, with_this: bool) -> Option<u32> {
+/// Returns the lowest share among the other faults on the process and, if `with_this`, this one.
+fn lowest_share(node: &Node<'_>, limit: &Limit, with_this: bool) -> Option<u32> {
     let this = fault_of(&node.fault.resolved).filter(|_| with_this);
     let percents = others_with(node, limit).chain(this).filter_map(|fault| match fault {
         ResourceFault::CpuPercent(percent) => Some(percent),
@@ -97,7 +96,7 @@ fn least(node: &Node<'_>, limit: &Limit, with_this: bool) -> Option<u32> {
     percents.min()
 }
 
-fn tell_use(node: &Node<'_>, cpu_limiter: &CpuLimiter<'_>) -> Done {
+fn record_usage(node: &Node<'_>, cpu_limiter: &CpuLimiter<'_>) -> StepResult {
     let before = node.earlier().find_map(|effect| match effect {
         Effect::CpuLimited { times, used_ms, at_ms, .. } => Some((times, used_ms, at_ms)),
         _ => None,
@@ -105,11 +104,11 @@ fn tell_use(node: &Node<'_>, cpu_limiter: &CpuLimiter<'_>) -> Done {
     let Some((times, used_ms, at_ms)) = before else { return Ok(()) };
     let process = cpu_limiter.process;
     if cpu_limiter.living()?.is_some() {
-        // It measures when it is told something. Whoever has died has told all that it will.
+        // A command makes the limiter take a new sample. If it has died, its last response is final.
         cpu_limiter.send(None, is_paused(node, process))?;
     }
     if let Some(now) = cpu_limiter.answer()? {
-        node.saw_once(Effect::CpuThrottled {
+        node.record_once(Effect::CpuThrottled {
             process,
             times: now.stops.saturating_sub(*times),
             used_ms: now.used_ms.saturating_sub(*used_ms),
@@ -119,13 +118,17 @@ fn tell_use(node: &Node<'_>, cpu_limiter: &CpuLimiter<'_>) -> Done {
     Ok(())
 }
 
-/// Tells those who stop a process whether a pause holds it, and waits until they know: they leave it alone then.
-pub(in crate::faults) fn tell_cpu_limiters(node: &Node<'_>, process: ProcessIdentity, is_held: bool) -> Done {
+/// Notifies a process's CPU limiters of whether a pause holds it, and waits for their acknowledgement.
+pub(in crate::faults) fn notify_cpu_limiters(
+    node: &Node<'_>,
+    process: ProcessIdentity,
+    is_held: bool,
+) -> StepResult {
     cpu_limiters(node, process).try_for_each(|cpu_limiter| cpu_limiter.send(None, is_held))
 }
 
-/// Whether a process that was found like that does nothing until a fault ends. One that is stopped for the rest of its time does something
-/// in every tenth of a second, and the moment in which somebody looks is seldom that in which it runs.
+/// Returns whether the process is stopped until a fault ends. A throttled process is usually seen stopped too, but runs in every
+/// period.
 pub(in crate::faults) fn is_suspended(
     node: &Node<'_>,
     (process, state): (ProcessIdentity, ProcessState),
@@ -140,7 +143,7 @@ fn cpu_limiters<'a>(node: &'a Node<'_>, process: ProcessIdentity) -> impl Iterat
     own.map(move |limit| CpuLimiter::new(node, limit))
 }
 
-/// A process that stops another, at arm's length.
+/// A client of a CPU limiter process.
 struct CpuLimiter<'a> {
     node: &'a Node<'a>,
     process: ProcessIdentity,
@@ -152,9 +155,9 @@ impl<'a> CpuLimiter<'a> {
         CpuLimiter { node, process: limit.process, file: PathBuf::from(&limit.place) }
     }
 
-    /// Gives it commands, starts it if there is none, and waits until it has taken them. Without a share it keeps that which it
-    /// has, and nothing is done where it has none.
-    fn send(&self, percent: Option<u32>, is_held: bool) -> Done {
+    /// Sends a command and waits for its acknowledgement, starting the limiter if necessary. Without `percent`, keeps the current
+    /// share, or does nothing if there is none.
+    fn send(&self, percent: Option<u32>, is_held: bool) -> StepResult {
         let host = self.node.host;
         let last: Option<CpuLimitCommand> = read_json(host, &self.file)?;
         let serial = last.as_ref().map_or(1, |last| last.serial + 1);
@@ -164,34 +167,34 @@ impl<'a> CpuLimiter<'a> {
         host.write_file(&self.file, &serde_json::to_vec(&command)?)?;
         if self.living()?.is_none() {
             if self.node.engine.programs.cpu.is_empty() {
-                // Whoever heals has nobody to start, and nobody to tell.
+                // `heal` has no limiter program, and no limiter is running.
                 return Ok(());
             }
             start_process(host, &self.node.engine.programs.cpu, &self.file)?;
         }
-        let taken = self.node.engine.patience.wait_for(|| {
+        let acknowledged = self.node.engine.patience.wait_for(|| {
             let answer = self.answer()?;
-            Ok::<_, Problem>(answer.filter(|answer| answer.serial == serial).map(|_| ()))
+            Ok::<_, StepError>(answer.filter(|answer| answer.serial == serial).map(|_| ()))
         })?;
-        Ok(taken.ok_or_else(|| format!("no process reads the commands in {}", self.file.display()))?)
+        Ok(acknowledged.ok_or_else(|| format!("no process reads the commands in {}", self.file.display()))?)
     }
 
-    /// Takes its commands away and waits until it has ended.
-    fn end(&self) -> Done {
+    /// Removes the command file and waits until the limiter has exited.
+    fn end(&self) -> StepResult {
         remove(self.node.host, &self.file)?;
         let patience = self.node.engine.patience;
-        let ended = patience.wait_for(|| Ok::<_, Problem>(self.living()?.is_none().then_some(())))?;
-        ended.ok_or("the process that stops it has not ended")?;
+        let ended = patience.wait_for(|| Ok::<_, StepError>(self.living()?.is_none().then_some(())))?;
+        ended.ok_or("the CPU limiter did not exit")?;
         Ok(remove_answer(self.node.host, &self.file)?)
     }
 
-    /// Its last answer, if it lives.
-    fn living(&self) -> Result<Option<CpuLimitAnswer>, Problem> {
+    /// Returns the limiter's last response, if it is alive.
+    fn living(&self) -> Result<Option<CpuLimitAnswer>, StepError> {
         let Some(answer) = self.answer()? else { return Ok(None) };
         Ok((!self.node.is_gone(answer.cpu_limiter)?).then_some(answer))
     }
 
-    fn answer(&self) -> Result<Option<CpuLimitAnswer>, Problem> {
+    fn answer(&self) -> Result<Option<CpuLimitAnswer>, StepError> {
         Ok(read_json(self.node.host, &answer_file(&self.file))?)
     }
 }

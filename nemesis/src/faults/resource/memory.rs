@@ -1,20 +1,20 @@
-//! Memory: the process may have a little more than it has, and no more.
+//! Memory faults: the daemon may allocate only a small margin beyond its current use. Its existing child processes are not
+//! limited.
 //!
-//! By a limit of a control group ([`super::cgroup`]), where one can be made: what the process asks for from then on counts there, what it
-//! has stays counted where it was. Beyond the limit the kernel first takes back what it can (files that were read), and then kills the
-//! process. Elsewhere by a limit on its data (`prlimit`, RLIMIT_DATA): then it is refused more, and most programs end of that themselves. The
-//! record says which it was.
+//! A cgroup is used if one can be created ([`super::cgroup`]). Only new allocations are charged to it; at the limit the kernel
+//! reclaims page cache and then kills the process. Otherwise RLIMIT_DATA is lowered with `prlimit`, which makes allocations fail,
+//! and most programs abort. The evidence records the mechanism.
 //!
-//! A daemon that has ended of it is started again when the fault ends, as after a disk fault. So that this end is told from a
-//! crash or from a kill by somebody else, which process is short of memory is written down before it is, and until when it was
-//! ([`super::pressed`]). Where a control group counts whom the kernel has killed in it, only a process that ended after such a kill has ended of it.
+//! A daemon that dies under the limit is restarted when the fault ends. To distinguish such an exit from a crash or an external
+//! kill, the limited process is logged in advance, and so is the end of the limit ([`super::pressed`]). If the cgroup counts OOM
+//! kills, an exit is an effect only after one.
 //!
-//! Where faults overlap on a process the lowest limit holds until the last of them ends.
+//! When faults overlap, the lowest limit applies until the last of them ends.
 
 use super::rlimit::Resource;
 use super::{ResourceFault, cat, cgroup, fault_of, others_with, plan, planned, pressed};
 use crate::evidence::{Effect, Limit, LimitMechanism};
-use crate::faults::injector::{Done, Injector, Node, Problem};
+use crate::faults::injector::{Injector, Node, StepError, StepResult};
 use crate::files::exists;
 use crate::host::{Host, ProcessIdentity};
 
@@ -23,72 +23,72 @@ pub(super) struct Memory;
 const DATA: Resource = Resource { option: "data", line: "Max data size" };
 
 impl Injector for Memory {
-    /// It may end of it.
-    fn check(&self, node: &Node<'_>) -> Done {
+    /// The daemon may die, so it must be restartable.
+    fn check(&self, node: &Node<'_>) -> StepResult {
         node.daemon().map(drop)
     }
 
-    fn prepare(&self, node: &Node<'_>) -> Done {
+    fn prepare(&self, node: &Node<'_>) -> StepResult {
         plan(node, |process| match cgroup::find(node, process)? {
             Some(limit) => Ok(limit),
             None => DATA.plan(node.host, process),
         })
     }
 
-    fn apply(&self, node: &Node<'_>) -> Done {
+    fn apply(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
         pressed::note(node, limit, None)?;
         node.unless_gone(limit.process, lower(node, limit)).map(drop)
     }
 
-    fn verify(&self, node: &Node<'_>) -> Done {
+    fn verify(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
         let read = limit_kib(node.host, limit).and_then(|kib| Ok((kib, refusals(node.host, limit)?)));
         match node.unless_gone(limit.process, read)? {
             Some((Some(limit_kib), times)) => {
-                node.saw(Effect::MemoryLimited { process: limit.process, by: limit.by, limit_kib, times });
+                node.record(Effect::MemoryLimited { process: limit.process, by: limit.by, limit_kib, times });
             }
             Some((None, _)) => return Err("its memory has no limit".into()),
-            // It has ended of it already, or of something else: that is told when the fault ends.
+            // It has already exited; undo reports the cause.
             None => {}
         }
         Ok(())
     }
 
-    fn undo(&self, node: &Node<'_>) -> Done {
+    fn undo(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
         let process = limit.process;
-        tell_refusals(node, limit);
-        if node.has_ended(process)? && pressed::was_killed(node.host, limit) {
-            node.saw_once(Effect::MemoryEnded { process });
+        record_refusals(node, limit);
+        if node.has_exited(process)? && pressed::was_killed(node.host, limit) {
+            node.record_once(Effect::MemoryEnded { process });
         }
         if is_held_by_another(node, limit) {
-            node.saw(Effect::StillHeld);
+            node.record(Effect::StillHeld);
         } else {
             let was_refused = pressed::was_refused(node.host, limit);
             let released = match limit.by {
-                LimitMechanism::Rlimit => DATA.give_back(node, limit),
+                LimitMechanism::Rlimit => DATA.restore(node, limit),
                 _ => cgroup::remove(node, limit),
             };
             node.unless_gone(process, released)?;
             pressed::note_end(node, limit, !node.is_gone(process)?, was_refused);
         }
-        if node.living()?.is_none() { node.start_again() } else { Ok(()) }
+        if node.living()?.is_none() { node.restart() } else { Ok(()) }
     }
 
-    fn verify_undone(&self, node: &Node<'_>) -> Done {
+    fn verify_undone(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
         let is_released = match limit.by {
             _ if is_held_by_another(node, limit) => true,
             LimitMechanism::Rlimit => {
-                node.unless_gone(limit.process, DATA.is_given_back(node, limit))?.unwrap_or(true)
+                node.unless_gone(limit.process, DATA.is_restored(node, limit))?.unwrap_or(true)
             }
             _ => !exists(node.host, limit.place.as_ref()),
         };
         if !is_released {
             return Err("its memory is still limited".into());
         }
-        node.has_come_back()
+        node.verify_running()
     }
 }
 
@@ -96,7 +96,7 @@ fn is_held_by_another(node: &Node<'_>, limit: &Limit) -> bool {
     others_with(node, limit).next().is_some()
 }
 
-/// The files of a control group in which its limit is, what it has, and what it was refused.
+/// Returns the names of a cgroup's limit file and usage file.
 fn files(by: LimitMechanism) -> (&'static str, &'static str) {
     match by {
         LimitMechanism::CgroupV2 => ("memory.max", "memory.current"),
@@ -104,21 +104,21 @@ fn files(by: LimitMechanism) -> (&'static str, &'static str) {
     }
 }
 
-/// The process may have no more than its margin from now on, or than another fault says.
-fn lower(node: &Node<'_>, limit: &Limit) -> Done {
+/// Sets the limit to the current use plus the margin, unless another fault has set a lower one.
+fn lower(node: &Node<'_>, limit: &Limit) -> StepResult {
     let Some(ResourceFault::MemoryMarginKib(margin_kib)) = fault_of(&node.fault.resolved) else {
-        return Err("this is not a fault of memory".into());
+        return Err("not a memory fault".into());
     };
     let (host, place) = (node.host, &limit.place);
     let (limit_file, usage_file) = files(limit.by);
-    let has_kib = if limit.by == LimitMechanism::Rlimit {
+    let used_kib = if limit.by == LimitMechanism::Rlimit {
         data_kib(host, limit.process)?
     } else {
         host.run("mkdir", &["-p", "--", place])?;
         cgroup::get(host, place, usage_file)?.parse::<u64>()? / 1024
     };
     let before_kib = if is_held_by_another(node, limit) { limit_kib(host, limit)? } else { None };
-    let limit_kib = has_kib.saturating_add(margin_kib).min(before_kib.unwrap_or(u64::MAX));
+    let limit_kib = used_kib.saturating_add(margin_kib).min(before_kib.unwrap_or(u64::MAX));
     let limit_bytes = limit_kib.saturating_mul(1024).to_string();
     if limit.by == LimitMechanism::Rlimit {
         return DATA.set(host, limit.process, &limit_bytes);
@@ -127,18 +127,18 @@ fn lower(node: &Node<'_>, limit: &Limit) -> Done {
     cgroup::set(host, place, "cgroup.procs", &limit.process.pid.to_string())
 }
 
-/// The limit as it can be read back; `None` if there is none.
-fn limit_kib(host: &dyn Host, limit: &Limit) -> Result<Option<u64>, Problem> {
+/// Reads the limit back; `None` if there is none.
+fn limit_kib(host: &dyn Host, limit: &Limit) -> Result<Option<u64>, StepError> {
     let text = match limit.by {
         LimitMechanism::Rlimit => DATA.limit(host, limit.process)?,
         by => cgroup::get(host, &limit.place, files(by).0)?,
     };
-    // Before a limit is set the first version has a number that no memory reaches, the others have a word.
+    // Without a limit, cgroup v1 reports a huge number, and the others a word.
     Ok(text.parse::<u64>().ok().filter(|bytes| *bytes < 1 << 60).map(|bytes| bytes / 1024))
 }
 
-/// How often its control group refused memory, or took some back to give it.
-pub(super) fn refusals(host: &dyn Host, limit: &Limit) -> Result<u64, Problem> {
+/// Returns how often the cgroup has hit its limit.
+pub(super) fn refusals(host: &dyn Host, limit: &Limit) -> Result<u64, StepError> {
     match limit.by {
         LimitMechanism::CgroupV1 => Ok(cgroup::get(host, &limit.place, "memory.failcnt")?.parse()?),
         LimitMechanism::CgroupV2 => cgroup::count(host, &limit.place, "memory.events", "max"),
@@ -146,8 +146,8 @@ pub(super) fn refusals(host: &dyn Host, limit: &Limit) -> Result<u64, Problem> {
     }
 }
 
-/// Tells how often that was during the fault, unless nobody counts, or the control group has gone.
-fn tell_refusals(node: &Node<'_>, limit: &Limit) {
+/// Records how often the limit was hit during the fault, if a cgroup counts that and still exists.
+fn record_refusals(node: &Node<'_>, limit: &Limit) {
     if limit.by == LimitMechanism::Rlimit {
         return;
     }
@@ -157,12 +157,12 @@ fn tell_refusals(node: &Node<'_>, limit: &Limit) {
     });
     if let Ok(now) = refusals(node.host, limit) {
         let times = now.saturating_sub(before.unwrap_or(0));
-        node.saw_once(Effect::MemoryRefused { process: limit.process, times });
+        node.record_once(Effect::MemoryRefused { process: limit.process, times });
     }
 }
 
-/// What the process has of what RLIMIT_DATA counts.
-fn data_kib(host: &dyn Host, process: ProcessIdentity) -> Result<u64, Problem> {
+/// Returns the memory that counts against RLIMIT_DATA.
+fn data_kib(host: &dyn Host, process: ProcessIdentity) -> Result<u64, StepError> {
     let status = cat(host, &format!("/proc/{}/status", process.pid))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));
     let kib = line.and_then(|line| line.split_whitespace().next()?.parse().ok());

@@ -1,8 +1,7 @@
-//! Processes that run short of what the machine gives them: a file for each thing.
+//! Resource faults, with one module per resource.
 //!
-//! All of them are about *processes*, as pauses are: a daemon that is started while such a fault lasts has what others have. A daemon that
-//! is dead is short of nothing: no effect, and no error. Faults of one thing that overlap on a process share their limit, which the last of
-//! them takes away.
+//! Like pauses, they apply to *processes*: a daemon that is restarted during the fault is not limited. On a dead daemon they have
+//! no effect and are not an error. Overlapping faults of one resource share a limit, which the last of them removes.
 
 mod cgroup;
 mod cpu;
@@ -17,32 +16,32 @@ use std::ops::RangeInclusive;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 
-use super::injector::{Done, Injector, Node, Problem};
+use super::injector::{Injector, Node, StepError, StepResult};
 use super::{Fault, Nodes, not_in};
 use crate::evidence::{Effect, Limit};
 use crate::host::{Host, HostError, ProcessIdentity};
-use crate::kinds::Row;
+use crate::kinds::KindSpec;
 use crate::target::Target;
 
 pub use cgroup::remove_control_groups;
-pub(super) use cpu::{is_suspended, tell_cpu_limiters};
+pub(super) use cpu::{is_suspended, notify_cpu_limiters};
 pub use pressed::{PressedProcess, may_end_of_memory, pressed_file};
 
-/// What a process runs short of.
+/// The resource that is limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ResourceFault {
-    /// File descriptors: it can open no file and accept no connection any more.
+    /// File descriptors: processes cannot open files or accept connections.
     Descriptors,
-    /// Time of a processor: it has so many hundredths of one.
+    /// CPU time, in percent of one CPU.
     CpuPercent(u32),
-    /// Memory: it may have so many KiB more than it has.
+    /// Memory: the daemon may allocate this many KiB beyond its current use.
     MemoryMarginKib(u64),
 }
 
-/// A whole processor is no want for most.
+/// More than one CPU would rarely be a limit.
 const SHARE_PERCENT: RangeInclusive<u32> = 1..=100;
-/// From a few pages on, below which a control group cannot even hold what moves into it; up to a tebibyte, which nothing here has.
+/// From a few pages, the least that a process can move into, to 1 TiB.
 const MARGIN_KIB: RangeInclusive<u64> = 64..=1 << 30;
 
 impl ResourceFault {
@@ -73,19 +72,19 @@ impl fmt::Display for ResourceFault {
     }
 }
 
-pub(super) const KINDS: &[Row] = &[
-    Row::new("resource", "processes have no file descriptors left (real nodes only)", |_, aim| {
+pub(super) const KINDS: &[KindSpec] = &[
+    KindSpec::new("resource", "processes have no file descriptors left (real nodes only)", |_, aim| {
         resource(aim.few(), ResourceFault::Descriptors)
     }),
-    Row::new(
+    KindSpec::new(
         "resource-descriptors",
-        "processes can open no file and accept no connection any more (real nodes only)",
+        "processes cannot open files or accept connections (real nodes only)",
         |_, aim| resource(aim.few(), ResourceFault::Descriptors),
     ),
-    Row::new("resource-processor", "processes get 2 to 20 % of a CPU (real nodes only)", |rng, aim| {
+    KindSpec::new("resource-processor", "processes get 2 to 20 % of a CPU (real nodes only)", |rng, aim| {
         resource(aim.any(rng)?, ResourceFault::CpuPercent(rng.random_range(2..=20)))
     }),
-    Row::new(
+    KindSpec::new(
         "resource-memory",
         "processes of a minority may use 1 to 16 MiB more memory, and may be killed for it (real nodes only)",
         |rng, aim| resource(aim.few(), ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384))),
@@ -111,9 +110,9 @@ fn limit_in(effect: &Effect) -> Option<&Limit> {
 }
 
 /// Plans the limit of the node's daemon.
-fn plan(node: &Node<'_>, first: impl FnOnce(ProcessIdentity) -> Result<Limit, Problem>) -> Done {
+fn plan(node: &Node<'_>, first: impl FnOnce(ProcessIdentity) -> Result<Limit, StepError>) -> StepResult {
     let Some((daemon, _)) = node.living()? else {
-        node.saw(Effect::NoProcess);
+        node.record(Effect::NoProcess);
         return Ok(());
     };
     plan_for(node, daemon, first)
@@ -123,8 +122,8 @@ fn plan(node: &Node<'_>, first: impl FnOnce(ProcessIdentity) -> Result<Limit, Pr
 fn plan_for(
     node: &Node<'_>,
     process: ProcessIdentity,
-    first: impl FnOnce(ProcessIdentity) -> Result<Limit, Problem>,
-) -> Done {
+    first: impl FnOnce(ProcessIdentity) -> Result<Limit, StepError>,
+) -> StepResult {
     let kind = |fault: &Fault<Nodes>| fault_of(fault).map(|fault| discriminant(&fault));
     let this = kind(&node.fault.resolved);
     let same = node.others().filter(|other| kind(&other.resolved) == this);
@@ -133,16 +132,16 @@ fn plan_for(
         Some(limit) => Some(limit.clone()),
         None => node.unless_gone(process, first(process))?,
     };
-    node.saw(limit.map_or(Effect::NoProcess, Effect::LimitPlanned));
+    node.record(limit.map_or(Effect::NoProcess, Effect::LimitPlanned));
     Ok(())
 }
 
-/// What [`plan`] has found out about a node: `None` if nobody lives there.
+/// Returns the daemon's planned limit; `None` if the node had no live daemon.
 fn planned<'a>(node: &Node<'a>) -> Option<&'a Limit> {
     node.earlier().find_map(limit_in)
 }
 
-/// The other faults that have this limit.
+/// Returns the other faults that share this limit.
 fn others_with<'n>(node: &'n Node<'_>, limit: &'n Limit) -> impl Iterator<Item = ResourceFault> {
     let has_it = move |effect: &Effect| limit_in(effect) == Some(limit);
     let others = node.others().filter(move |other| other.report.evidence.on(node.name).any(has_it));
