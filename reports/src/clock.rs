@@ -1,6 +1,6 @@
-//! How far the nodes' clocks were from the machine's over time, one line a node, with the faults shaded. O(n).
+//! Plots each node's clock offset from the host clock over time, with faults shaded. O(n).
 //!
-//! There is such a picture only where the observer saw clocks: in runs with faults of clocks.
+//! The plot exists only for runs with clock faults, because only then does the observer record clocks.
 
 use plotters::coord::types::RangedCoordf64;
 
@@ -18,9 +18,9 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
     let highest = offsets().fold(0.0, f64::max);
     let room = ((highest - lowest) * 0.06).max(0.001);
     let panel = Panel {
-        title: "Offset of each node's clock from the machine's clock",
+        title: "Clock offset of each node from the host clock",
         label: |offset| format!("{offset:+.3} s"),
-        is_lowest: true,
+        is_bottom: true,
     };
     let line = |(position, (node, offsets)): (usize, (&String, &Vec<(u64, i64)>))| Line {
         name: shortened(node, 6),
@@ -28,7 +28,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
         dash: None,
         points: offsets.iter().map(|(time, offset_us)| (seconds(*time), *offset_us as f64 / 1e6)).collect(),
     };
-    let description = "one line per node, in seconds ahead of the machine's clock, faults shaded";
+    let description = "one line per node, in seconds ahead of the host clock, faults shaded";
     let picture = picture("clock", 280, "Offsets of the nodes' clocks over time", description, |area| {
         let scale = RangedCoordf64::from(lowest - room..highest + room);
         let mut chart = chart(area, facts, &panel, scale)?;

@@ -1,8 +1,8 @@
-//! The history as columns for the page's script: numbers and references into one list of strings, delta-coded where
-//! that makes them shorter. About 45 bytes an operation.
+//! Encodes the history in columns for the timeline script: numbers, delta-coded where that is shorter, and indices into one string table.
+//! This takes about 45 bytes per operation.
 //!
-//! The result stands inside `<script type="application/json">`, where `</script>` in a value would end the element: every
-//! `<` is written `\u003c`, which JSON allows only in strings and that is the only place where it can occur.
+//! The result is embedded in `<script type="application/json">`, which a `</script>` in a value would close. Every `<` is therefore written
+//! as `\u003c`. That escape is valid only in JSON strings, which is also the only place where `<` can occur.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +16,18 @@ use crate::facts::{Facts, REASON_LIMIT, outcome};
 use crate::faults::Fault;
 use crate::violations::{Violation, find};
 
-/// Bytes that all strings together may take, so that a page of growing lists does not grow without bound.
+/// Size budget of the string table. It bounds the page when values keep growing, as lists do.
 const STRINGS_BYTES: usize = 3_000_000;
-/// Lengths to which strings are cut, in characters, tried in order until they fit.
-const CUTS: [usize; 4] = [400, 160, 60, 24];
-/// How many violations the timeline can show one by one.
+/// String length limits in characters, tried in order until the table fits its budget.
+const LENGTH_LIMITS: [usize; 4] = [400, 160, 60, 24];
+/// Maximum number of violations that the timeline can select.
 pub(crate) const VIOLATIONS_LIMIT: usize = 200;
 
-/// What the script reads; `assets/data.js` is the other side of this interface.
+/// The script's input. `assets/data.js` decodes it.
 #[derive(Serialize)]
 struct Page<'a> {
     end: u64,
-    /// Whether times are those of a clock.
+    /// Whether times are nanoseconds rather than event positions.
     measured: bool,
     lanes: Vec<String>,
     functions: Vec<String>,
@@ -44,9 +44,9 @@ struct Page<'a> {
 /// One entry per operation in each column, in order of invocation.
 #[derive(Default, Serialize)]
 struct Columns {
-    /// Event index of the invocation, minus that of the operation before.
+    /// Event index of the invocation, as a delta from the previous operation.
     index: Vec<u64>,
-    /// Time of the invocation in nanoseconds, minus that of the operation before.
+    /// Invocation time in nanoseconds, as a delta from the previous operation.
     time: Vec<u64>,
     /// Nanoseconds to the completion; -1 if there is none.
     duration: Vec<i64>,
@@ -57,32 +57,32 @@ struct Columns {
     f: Vec<u32>,
     /// 0 ok, 1 fail, 2 info.
     outcome: Vec<u8>,
-    /// Position in `keys`; -1 for none.
+    /// Index into `keys`; -1 if the operation has no key.
     key: Vec<i64>,
-    /// Positions in `strings`.
+    /// This and the following columns hold indices into `strings`.
     label: Vec<u32>,
     value: Vec<u32>,
     result: Vec<u32>,
     error: Vec<u32>,
 }
 
-/// The strings that columns refer to, each once. Number 0 is empty.
+/// Table of interned strings. Index 0 is the empty string.
 struct Strings {
     list: Vec<String>,
     position_of: BTreeMap<String, u32>,
-    cut: usize,
+    limit: usize,
     bytes: usize,
 }
 
 impl Strings {
-    fn new(cut: usize) -> Strings {
-        let mut strings = Strings { list: Vec::new(), position_of: BTreeMap::new(), cut, bytes: 0 };
-        strings.of(String::new());
+    fn new(limit: usize) -> Strings {
+        let mut strings = Strings { list: Vec::new(), position_of: BTreeMap::new(), limit, bytes: 0 };
+        strings.intern(String::new());
         strings
     }
 
-    fn of(&mut self, text: String) -> u32 {
-        let text = if text.len() > self.cut { shortened(&text, self.cut) } else { text };
+    fn intern(&mut self, text: String) -> u32 {
+        let text = if text.len() > self.limit { shortened(&text, self.limit) } else { text };
         if let Some(position) = self.position_of.get(&text) {
             return *position;
         }
@@ -94,7 +94,7 @@ impl Strings {
     }
 }
 
-/// The JSON, safe to stand inside a script element.
+/// Returns the timeline's data as JSON that is safe inside a script element.
 pub(crate) fn json(facts: &Facts<'_>) -> String {
     let functions: Vec<&str> = facts.functions.keys().map(String::as_str).collect();
     let keys: Vec<&str> = facts.keys.iter().map(|key| key.text.as_str()).collect();
@@ -119,7 +119,7 @@ pub(crate) fn json(facts: &Facts<'_>) -> String {
     };
     match serde_json::to_string(&page) {
         Ok(text) => script_safe(&text),
-        Err(error) => unreachable!("numbers, strings and lists are JSON: {error}"),
+        Err(error) => unreachable!("the page data is always serializable: {error}"),
     }
 }
 
@@ -128,14 +128,14 @@ fn script_safe(json: &str) -> String {
 }
 
 fn columns(facts: &Facts<'_>, functions: &[&str], keys: &BTreeMap<&str, i64>) -> (Columns, Strings) {
-    for (attempt, cut) in CUTS.into_iter().enumerate() {
-        let mut strings = Strings::new(cut);
+    for (attempt, limit) in LENGTH_LIMITS.into_iter().enumerate() {
+        let mut strings = Strings::new(limit);
         let columns = columns_with(facts, functions, keys, &mut strings);
-        if strings.bytes <= STRINGS_BYTES || attempt + 1 == CUTS.len() {
+        if strings.bytes <= STRINGS_BYTES || attempt + 1 == LENGTH_LIMITS.len() {
             return (columns, strings);
         }
     }
-    unreachable!("the last attempt is taken whatever its size")
+    unreachable!("the last attempt always returns")
 }
 
 fn columns_with(
@@ -164,16 +164,16 @@ fn columns_with(
         columns.outcome.push(outcome(operation.completion()) as u8);
         let key = operation.key().and_then(|key| keys.get(display_key(key).as_str()).copied());
         columns.key.push(key.unwrap_or(-1));
-        columns.label.push(strings.of(describe::label(operation)));
-        columns.value.push(strings.of(text_or_empty(operation.value())));
+        columns.label.push(strings.intern(describe::label(operation)));
+        columns.value.push(strings.intern(text_or_empty(operation.value())));
         let (result, error) = match operation.completion() {
             Completion::Ok { value, .. } => (value.to_string(), None),
             Completion::Fail { value, error, .. } | Completion::Info { value, error, .. } => {
                 (text_or_empty(value), error)
             }
         };
-        columns.result.push(strings.of(result));
-        columns.error.push(strings.of(error.map_or_else(String::new, text_or_empty)));
+        columns.result.push(strings.intern(result));
+        columns.error.push(strings.intern(error.map_or_else(String::new, text_or_empty)));
     }
     columns
 }
@@ -192,14 +192,14 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
         "effect": fault.effect(),
         "evidence": shortened(&fault.evidence, 200),
         "error": shortened(&fault.errors.join("; "), 200),
-        // Apply begins, apply ends, undo begins, undo ends; the end of the history for what did not happen.
+        // Start and end of apply, then start and end of undo. An undo that never happened gets the end of the history.
         "times": [fault.apply_ns, fault.applied_ns.unwrap_or(fault.apply_ns), fault.undo_ns.unwrap_or(end), end],
         "open": fault.undone_ns.is_none(),
     })
 }
 
 fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Violation<'_>) -> Value {
-    // Operations by position; -1 if the history does not have one.
+    // The script identifies operations by position; -1 if the history lacks the operation.
     let position =
         |index: u64| find(&facts.operations, index).and_then(|at| i64::try_from(at).ok()).unwrap_or(-1);
     let proof = violation.proof;
@@ -219,14 +219,14 @@ fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Viol
         "operation": position(proof.operation),
         "window": violation.window_ns,
         "state": shortened(&proof.state, 200),
-        // Steps before the first of `steps`, which are in the order of the linearization, each with the state after it.
+        // Number of steps that precede `steps`, which lists (operation, resulting state) in linearization order.
         "omitted": proof.omitted_steps,
         "steps": steps,
         "candidates": candidates,
     })
 }
 
-/// A statement, the times of its events, and the positions of the operations among them.
+/// Encodes a violated invariant: its message, the times of its events, and the positions of the operations among them.
 fn broken_row(facts: &Facts<'_>, (what, events): (&str, Vec<u64>)) -> Value {
     let events = || events.iter().copied();
     let times = events().filter_map(|index| facts.inputs.history.event(index)).map(|event| event.time_ns);
@@ -257,7 +257,10 @@ mod tests {
     fn equal_strings_are_stored_once_and_long_ones_are_cut() {
         let mut strings = Strings::new(10);
         let long = "x".repeat(50);
-        assert_eq!([strings.of("a".into()), strings.of(long.clone()), strings.of("a".into())], [1, 2, 1]);
+        assert_eq!(
+            [strings.intern("a".into()), strings.intern(long.clone()), strings.intern("a".into())],
+            [1, 2, 1]
+        );
         assert_eq!(strings.list[2], format!("{}… (40 more characters)", "x".repeat(10)));
     }
 }

@@ -1,8 +1,7 @@
-//! A minimal counterexample for people: a diagram of a screen's width in plain text, and the same history as EDN, which every
-//! checker of this field reads.
+//! Formats a minimal counterexample as a plain-text diagram that fits a screen, and as an EDN history that other checkers can read.
 //!
-//! The diagram keeps the order of all invocations and completions and nothing else of the times: between two neighbours there
-//! is the same distance, whether it was a microsecond or a minute.
+//! The diagram preserves only the order of invocations and completions. Adjacent events are equally spaced, whether a microsecond or a
+//! minute separates them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,34 +10,34 @@ use labrys_checker::transactions::Counterexample;
 use labrys_checker::verdict::{Candidate, Evidence, MinimalHistory, MinimalOperation, Verdict};
 use labrys_history::{Event, EventKind, History, Value, write_edn};
 
-use crate::ci::in_words;
+use crate::ci::evidence_text;
 use crate::ci::markdown::{code_block, escape};
 use crate::describe::{display_name, plural, shortened};
 
-/// Width of the bars, in characters, if there are not more ends than that.
+/// Width of the bar area in characters. It grows if there are more events than columns.
 const BARS_WIDTH: usize = 56;
-/// Longest description, in characters.
+/// Maximum length of a description, in characters.
 const TEXT_LIMIT: usize = 60;
 /// Maximum number of operations in a diagram, whose size is quadratic in that number.
 const OPERATIONS_SHOWN: usize = 200;
 
-/// `These 3 operations alone are`, the beginning of a sentence.
-pub(crate) fn alone(minimal: &MinimalHistory) -> String {
+/// Returns the subject and verb of the caption: `These 3 operations alone are`.
+pub(crate) fn caption_subject(minimal: &MinimalHistory) -> String {
     match minimal.operations.len() as u64 {
         1 => "This operation alone is".to_owned(),
         number => format!("These {} alone are", plural(number, "operation")),
     }
 }
 
-/// The diagram: a line for each operation, with its process and its call.
+/// Draws the counterexample with one line per operation.
 ///
-/// `├──┤` is an operation from its invocation to its completion, `├┄┄▷` one that may take effect later, or never.
+/// `├──┤` spans an operation from invocation to completion. `├┄┄▷` is an operation that may take effect later or never.
 #[must_use]
 pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
     let (shown, hidden) = minimal.operations.split_at(minimal.operations.len().min(OPERATIONS_SHOWN));
     let columns = Columns::of(shown);
     let mut text = String::new();
-    let words: Vec<(String, String, String)> = shown
+    let rows: Vec<(String, String, String)> = shown
         .iter()
         .map(|operation| {
             let process = history.event(operation.operation).map(|event| display_name(&event.process));
@@ -50,13 +49,12 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
         })
         .collect();
     let width = |cell: fn(&(String, String, String)) -> &String| {
-        words.iter().map(|row| cell(row).chars().count()).max().unwrap_or(0)
+        rows.iter().map(|row| cell(row).chars().count()).max().unwrap_or(0)
     };
     let (processes, numbers) = (width(|row| &row.0), width(|row| &row.1));
-    for (operation, (process, number, what)) in shown.iter().zip(&words) {
+    for (operation, (process, number, what)) in shown.iter().zip(&rows) {
         let bar = columns.bar(operation);
         let bars = columns.width;
-        // Writing to a String cannot fail.
         let _ = writeln!(text, "{process:processes$}  {bar:bars$}  {number:numbers$}  {what}");
     }
     if !hidden.is_empty() {
@@ -65,37 +63,37 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
     text
 }
 
-/// Where the ends of the operations stand in the diagram.
+/// Horizontal layout of the diagram.
 struct Columns {
-    /// The column of each end: invocations before completions where they are of one instant.
-    of_end: BTreeMap<(u64, bool), usize>,
+    /// Column of each event, keyed by (time, is completion), so that invocations precede completions at the same time.
+    of_event: BTreeMap<(u64, bool), usize>,
     width: usize,
 }
 
 impl Columns {
     fn of(operations: &[MinimalOperation]) -> Columns {
-        let ends: BTreeSet<(u64, bool)> = operations
+        let events: BTreeSet<(u64, bool)> = operations
             .iter()
             .flat_map(|operation| {
                 let completion = operation.completed_at.map(|time_ns| (time_ns, true));
                 std::iter::once((operation.invoked_at, false)).chain(completion)
             })
             .collect();
-        let distance = (BARS_WIDTH / ends.len().max(1)).clamp(1, 6);
-        // Behind the last end there is room for `▷`.
-        let width = ends.len().saturating_sub(1) * distance + 2;
+        let distance = (BARS_WIDTH / events.len().max(1)).clamp(1, 6);
+        // Leave room for `▷` after the last event.
+        let width = events.len().saturating_sub(1) * distance + 2;
         Columns {
-            of_end: ends.into_iter().enumerate().map(|(rank, end)| (end, rank * distance)).collect(),
+            of_event: events.into_iter().enumerate().map(|(rank, end)| (end, rank * distance)).collect(),
             width,
         }
     }
 
     fn bar(&self, operation: &MinimalOperation) -> String {
-        let begin = self.of_end[&(operation.invoked_at, false)];
+        let begin = self.of_event[&(operation.invoked_at, false)];
         let indent = " ".repeat(begin);
         match operation.completed_at {
             Some(time_ns) => {
-                let inner = self.of_end[&(time_ns, true)].saturating_sub(begin + 1);
+                let inner = self.of_event[&(time_ns, true)].saturating_sub(begin + 1);
                 format!("{indent}├{}┤", "─".repeat(inner))
             }
             None => format!("{indent}├{}▷", "┄".repeat(self.width.saturating_sub(begin + 2))),
@@ -103,8 +101,10 @@ impl Columns {
     }
 }
 
-/// The counterexample as a history of its own, in EDN. An operation that did not complete within the shortest prefix that is
-/// not linearizable has the completion `:info`: the other operations are not linearizable even if it never happened.
+/// Returns the counterexample as a standalone EDN history.
+///
+/// An operation that did not complete within the shortest non-linearizable prefix completes with `:info`: the other operations are not
+/// linearizable even if it never took effect.
 pub fn edn(minimal: &MinimalHistory, history: &History) -> std::io::Result<String> {
     let mut events: Vec<Event> = Vec::new();
     let mut open: Vec<Event> = Vec::new();
@@ -132,8 +132,8 @@ fn edn_of(events: &[Event]) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// What is wrong with a history, as a section of a Markdown page: for the first partition that has a minimal counterexample
-/// its diagram, the model's reasons, and the EDN. `None` if no partition has one.
+/// Returns a Markdown section for the first partition that has a minimal counterexample: its diagram, the model's reasons, and the EDN
+/// history. Returns `None` if no partition has one.
 pub fn markdown(title: &str, verdict: &Verdict, history: &History) -> std::io::Result<Option<String>> {
     let partitions = verdict.checks.iter().flat_map(|check| &check.partitions);
     let found = partitions.flat_map(|partition| &partition.evidence).find_map(|evidence| match evidence {
@@ -150,10 +150,10 @@ pub fn markdown(title: &str, verdict: &Verdict, history: &History) -> std::io::R
         code_block("text", &diagram(minimal, history)),
         escape(&proof.state)
     );
-    let of_it = |candidate: &&Candidate| {
+    let is_in_minimal = |candidate: &&Candidate| {
         minimal.operations.iter().any(|operation| operation.operation == candidate.operation)
     };
-    for candidate in proof.candidates.iter().filter(of_it) {
+    for candidate in proof.candidates.iter().filter(is_in_minimal) {
         let _ = writeln!(
             text,
             "- {}",
@@ -164,10 +164,10 @@ pub fn markdown(title: &str, verdict: &Verdict, history: &History) -> std::io::R
     Ok(Some(text))
 }
 
-/// The same for transactions that violate an isolation level, a few of the `all` that a history has.
+/// Like [`markdown`], for transactions that violate an isolation level. `all` is the number of transactions in the full history.
 pub fn markdown_of_transactions(title: &str, found: &Counterexample, all: usize) -> std::io::Result<String> {
     let number = found.history.operations().len();
-    let why = in_words(std::iter::once(&found.evidence), &found.history);
+    let why = evidence_text(std::iter::once(&found.evidence), &found.history);
     let edn = edn_of(found.history.events())?;
     Ok(format!(
         "## {}\n\n{number} of {all} transactions, without their reads of other transactions:\n\n{}\n{}\n",
@@ -193,7 +193,7 @@ mod tests {
         }
     }
 
-    /// Writes 1 and 2 one after the other, a crashed write, and a read of the first.
+    /// Sequential writes of 1 and 2, a crashed write, and a stale read of 1.
     fn stale_read() -> (MinimalHistory, History) {
         let event = |index: u64, process, kind, f: &str, value| {
             Event::new(index, index * 1_000, Process::Client(process), kind, f, value)
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_diagram_shows_the_order_of_all_ends() {
+    fn the_diagram_preserves_event_order() {
         let (minimal, history) = stale_read();
         let diagram = diagram(&minimal, &history);
         let column =
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_of_one_instant_touch() {
+    fn operations_that_share_an_instant_overlap() {
         let touching = MinimalHistory {
             operations: vec![
                 MinimalOperation { completed_at: Some(5), ..operation(0, "write 1", Some(2)) },
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn as_edn_it_is_a_history_with_what_did_not_complete_at_the_end() {
+    fn the_edn_history_ends_with_info_for_open_operations() {
         let (minimal, history) = stale_read();
         let text = edn(&minimal, &history).unwrap();
         let report = labrys_history::read_bytes(text.as_bytes(), "x.edn", Default::default()).unwrap();

@@ -1,4 +1,4 @@
-//! Words for operations, times and numbers, the same in every output.
+//! Formats operations, times and numbers consistently across all outputs.
 
 use std::fmt::Display;
 
@@ -10,26 +10,26 @@ const NAME_LIMIT: usize = 60;
 /// Maximum displayed length of a key, in characters.
 const KEY_LIMIT: usize = 400;
 
-/// What "linearizable" means, for people who do not know the word.
+/// A definition of linearizability for readers who do not know the term.
 pub(crate) const LINEARIZABLE: &str = "Linearizable: each operation takes effect at one moment between its call and its return, so every read \
      returns the latest write that had finished, or one still running.";
 
-/// A few characters for the inside of a bar: `w 3`, `r → 1`, `cas 1→2 ✗`.
+/// Returns a short label for a timeline bar: `w 3`, `r → 1`, `cas 1→2 ✗`.
 pub(crate) fn label(operation: &Operation) -> String {
     let name = match operation.f() {
         "read" => "r",
         "write" => "w",
         other => other,
     };
-    words(operation, name, "→")
+    format_operation(operation, name, "→")
 }
 
-/// The operation in words: `write 3`, `read → 1`, `cas 1 → 2 ✗`.
+/// Describes an operation in full: `write 3`, `read → 1`, `cas 1 → 2 ✗`.
 pub(crate) fn sentence(operation: &Operation) -> String {
-    words(operation, operation.f(), " → ")
+    format_operation(operation, operation.f(), " → ")
 }
 
-fn words(operation: &Operation, name: &str, arrow: &str) -> String {
+fn format_operation(operation: &Operation, name: &str, arrow: &str) -> String {
     let mut text = name.to_owned();
     match (operation.f(), operation.value().as_sequence()) {
         ("cas", Some([expected, new])) => text.push_str(&format!(" {expected}{arrow}{new}")),
@@ -49,14 +49,14 @@ fn words(operation: &Operation, name: &str, arrow: &str) -> String {
     text
 }
 
-/// Longest error of a client that is shown with the end of its operation, in characters.
+/// Maximum length of a client error that is shown next to its operation, in characters.
 const ERROR_LIMIT: usize = 50;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Times {
-    /// Nanoseconds of a clock.
+    /// Times are nanoseconds.
     Measured,
-    /// The format has none; the position of the event stands for it.
+    /// The history has no times, so event positions stand in for them.
     Positions,
 }
 
@@ -80,8 +80,8 @@ impl Times {
         }
     }
 
-    /// When an operation was over; one of unknown outcome is never over, even when its client has
-    /// given up, for which it may have given a short reason.
+    /// Formats the end of an operation. An operation with an unknown outcome stays open even after its client gives up; the client's error
+    /// is included if it is short.
     pub(crate) fn end(self, completion: Completion<'_>) -> String {
         match completion {
             Completion::Info { time_ns: Some(time), error, .. } => {
@@ -89,7 +89,7 @@ impl Times {
                 let error = error.map(|error| clean(&plain(error)));
                 let error = error.filter(|error| error.chars().count() <= ERROR_LIMIT);
                 let error = error.map(|error| format!(": {error}")).unwrap_or_default();
-                format!("open (given up at {}{error})", self.time(time))
+                format!("open (client gave up at {}{error})", self.time(time))
             }
             Completion::Info { time_ns: None, .. } => "open".to_owned(),
             Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } => self.time(time_ns),
@@ -97,12 +97,12 @@ impl Times {
     }
 }
 
-/// A point in time: seconds since the start, to the microsecond.
+/// Formats a time as seconds since the start, with microsecond precision.
 fn time(time_ns: u64) -> String {
     format!("{}.{:06} s", time_ns / 1_000_000_000, time_ns % 1_000_000_000 / 1_000)
 }
 
-/// A length of time, to three digits: `830 µs`, `5.12 ms`, `1.20 s`.
+/// Formats a duration with three significant digits: `830 µs`, `5.12 ms`, `1.20 s`.
 fn duration(duration_ns: u64) -> String {
     let (unit_ns, unit) = match duration_ns {
         0..1_000 => return format!("{duration_ns} ns"),
@@ -121,7 +121,7 @@ fn duration(duration_ns: u64) -> String {
     format!("{amount:.digits$} {unit}")
 }
 
-/// A count with its thousands set apart: `12,345`.
+/// Formats a number with thousands separators: `12,345`.
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -165,7 +165,7 @@ pub(crate) fn display_key(key: impl Display) -> String {
     shortened(&key.to_string(), KEY_LIMIT)
 }
 
-/// Text cut into lines of at most `limit` characters, at spaces; at most `lines` of them. Of a longer word, the beginning is shown.
+/// Wraps `text` at spaces into at most `lines` lines of at most `limit` characters. Longer words are truncated.
 pub fn wrapped(text: &str, limit: usize, lines: usize) -> Vec<String> {
     let mut wrapped: Vec<String> = Vec::new();
     for word in text.split(' ') {
@@ -194,14 +194,14 @@ mod tests {
 
     use super::*;
 
-    /// An operation that ended so, with what its completion carried; `None`: it is open.
+    /// Returns an invocation and its completion, which has the kind and value in `end`. `None` leaves the operation open.
     fn events(f: &str, value: Value, end: Option<(EventKind, Value)>) -> (Event, Option<Event>) {
         let event = |index, kind, value| Event::new(index, index, Process::Client(0), kind, f, value);
         (event(0, EventKind::Invoke, value), end.map(|(kind, value)| event(1, kind, value)))
     }
 
     #[test]
-    fn labels_say_what_was_asked_what_came_back_and_how_it_ended() {
+    fn labels_show_argument_result_and_outcome() {
         let pair = Value::vector([Value::Int(1), Value::Int(2)]);
         let ok = |value| Some((EventKind::Ok, value));
         let fail = Some((EventKind::Fail, Value::Nil));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_operation_without_an_outcome_has_the_error_if_it_is_short() {
+    fn an_open_operation_shows_only_a_short_error() {
         let end = |error: Option<Value>| {
             let error = error.as_ref();
             Times::Positions.end(Completion::Info {
@@ -232,14 +232,14 @@ mod tests {
                 error,
             })
         };
-        assert_eq!(end(None), "open (given up at 7)");
-        assert_eq!(end(Some(Value::keyword("timeout"))), "open (given up at 7: timeout)");
-        assert_eq!(end(Some(Value::from("reset by peer"))), "open (given up at 7: reset by peer)");
-        assert_eq!(end(Some(Value::from("x".repeat(100)))), "open (given up at 7)");
+        assert_eq!(end(None), "open (client gave up at 7)");
+        assert_eq!(end(Some(Value::keyword("timeout"))), "open (client gave up at 7: timeout)");
+        assert_eq!(end(Some(Value::from("reset by peer"))), "open (client gave up at 7: reset by peer)");
+        assert_eq!(end(Some(Value::from("x".repeat(100)))), "open (client gave up at 7)");
     }
 
     #[test]
-    fn numbers_are_written_for_people() {
+    fn numbers_and_text_are_formatted_for_display() {
         assert_eq!(
             ["0", "999", "1,000", "1,234,567"],
             [0, 999, 1_000, 1_234_567].map(count).each_ref().map(|s| &**s)

@@ -1,4 +1,4 @@
-//! What a run has put to the test, beyond its operations and faults, and what it has not: a valid run says nothing of the latter.
+//! Reports which situations a run exercised and which it missed. A valid verdict says nothing about the latter.
 
 use labrys_checker::invariants::seconds_with_success;
 use labrys_history::Process;
@@ -6,38 +6,43 @@ use labrys_history::Process;
 use crate::describe::{count, display_name};
 use crate::facts::Facts;
 
-/// Lines about a run of the harness: how long the system worked, and, if there were faults, what was exercised how often, and which
-/// option exercises the rest. O(n log n) for n operations.
+/// Returns the coverage lines for a run of the harness: how long the system was available and, if there were faults, how often each
+/// situation occurred and which option would provoke the missing ones. O(n log n) for n operations.
 pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     let Some((working_s, all_s)) = seconds_with_success(facts.inputs.history) else { return Vec::new() };
     let mut lines = vec![format!("operations succeeded in {} of {} s", count(working_s), count(all_s))];
     if facts.faults.is_empty() {
         return lines;
     }
-    // The first one is not a change. A system that does not show its leader has none.
+    // The first leader is not a change. A system that does not report its leader has no changes.
     let changes_ns: Vec<u64> = facts.leaders.iter().skip(1).map(|leader| leader.time_ns).collect();
     let shows_leader = !facts.leaders.is_empty();
     let has_reads = facts.operations.iter().any(|operation| operation.f() == "read");
     let retried_writes =
         facts.inputs.history.named(Process::OBSERVER).find(|event| &*event.f == "retried-writes");
     let retried_writes = retried_writes.and_then(|event| u64::try_from(event.value.as_int()?).ok());
-    // With an interval. The run may have had such faults, but too short ones.
+    // Suggest an interval, because the run may have had this fault too briefly.
     let loses_replies = "try --nemesis partition-client-replies:leader=10s";
     let parts = [
         (
             shows_leader,
             changes_ns.len() as u64,
-            "changes of the leader",
+            "leader changes",
             "if the system has failover, try --nemesis kill:leader=10s",
         ),
         (
             !changes_ns.is_empty() && has_reads,
             reads_at(&changes_ns, facts),
-            "reads during a change",
+            "reads during a leader change",
             "raise --rate",
         ),
         (true, facts.outcomes()[2], "unknown outcomes", loses_replies),
-        (retried_writes.is_some(), retried_writes.unwrap_or(0), "retries of writes in doubt", loses_replies),
+        (
+            retried_writes.is_some(),
+            retried_writes.unwrap_or(0),
+            "retries of indeterminate writes",
+            loses_replies,
+        ),
     ];
     let known = || parts.iter().filter(|(is_known, ..)| *is_known);
     let seen = known().filter(|(_, number, ..)| *number > 0);
@@ -57,13 +62,13 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
     lines
 }
 
-/// How many reads were in flight at one of these times, which are in order.
+/// Counts the reads that were in flight at any of `times_ns`, which must be sorted.
 fn reads_at(times_ns: &[u64], facts: &Facts<'_>) -> u64 {
     let reads = facts.operations.iter().filter(|operation| operation.f() == "read");
-    let meets_one = reads.filter(|read| {
+    let overlapping = reads.filter(|read| {
         let next = times_ns.partition_point(|time_ns| *time_ns < read.invoke_time_ns());
         let ends_ns = read.completion().time_ns().unwrap_or(u64::MAX);
         times_ns.get(next).is_some_and(|time_ns| *time_ns <= ends_ns)
     });
-    meets_one.count() as u64
+    overlapping.count() as u64
 }

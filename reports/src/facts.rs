@@ -1,5 +1,4 @@
-//! What more than one output needs to know of a run, computed once: operations, lanes, faults, counts, and where the
-//! evidence points.
+//! Data that several outputs need, computed once: operations, lanes, faults, counts, and the locations of violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +13,13 @@ use crate::faults::{Clocks, Fault, Leader, Observation, faults, observations};
 use crate::lanes::Lanes;
 use crate::violations::{Violation, key_text, violations};
 
-/// The outcomes of an operation in the order of every table: `ok`, `fail`, `info`.
+/// The order of outcomes in every table and plot.
 pub(crate) const OUTCOMES: [EventKind; 3] = [EventKind::Ok, EventKind::Fail, EventKind::Info];
 
 /// Maximum displayed length of a reason, in characters.
 pub(crate) const REASON_LIMIT: usize = 1_000;
 
-/// The run, ready to be drawn.
+/// A run, indexed for rendering.
 #[derive(Debug)]
 pub(crate) struct Facts<'a> {
     pub inputs: Inputs<'a>,
@@ -28,10 +27,10 @@ pub(crate) struct Facts<'a> {
     pub operations: Vec<Operation<'a>>,
     pub lanes: Lanes<'a>,
     pub faults: Vec<Fault>,
-    /// Kinds of fault, in order of their names; position is identity for colours and lanes.
+    /// Fault kinds, sorted by name. A kind's index selects its colour and its row.
     pub fault_kinds: Vec<String>,
     pub coverage: BTreeMap<String, KindCoverage>,
-    /// How long the system took to come back when all faults were undone, if the verdict says so.
+    /// Time from undoing the last fault to recovery, if the verdict records it.
     pub recovery_ms: Option<u64>,
     pub leaders: Vec<Leader>,
     pub observations: Vec<Observation>,
@@ -45,12 +44,12 @@ pub(crate) struct Facts<'a> {
     pub times: Times,
 }
 
-/// How the operations of a function ended, and how long those took that succeeded.
+/// Outcome counts and latencies of one function.
 #[derive(Clone, Debug)]
 pub(crate) struct FunctionFacts {
     /// In the order of [`OUTCOMES`].
     pub outcomes: [u64; 3],
-    /// Latencies in microseconds of those that ended `ok`.
+    /// Latencies of the `ok` operations, in microseconds.
     pub latency_us: Histogram<u64>,
 }
 
@@ -58,7 +57,7 @@ pub(crate) struct FunctionFacts {
 pub(crate) struct KeyFacts {
     pub text: String,
     pub operations: u64,
-    /// The gravest verdict on it, if a checker checked it on its own.
+    /// The worst result for this key, if any checker checked it separately.
     pub validity: Option<Validity>,
     pub reason: String,
 }
@@ -94,7 +93,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The number of operations of each outcome, in the order of [`OUTCOMES`].
+    /// Returns the number of operations per outcome, in the order of [`OUTCOMES`].
     pub fn outcomes(&self) -> [u64; 3] {
         let mut sum = [0; 3];
         for function in self.functions.values() {
@@ -105,12 +104,12 @@ impl<'a> Facts<'a> {
         sum
     }
 
-    /// The position of a fault's kind among all kinds.
+    /// Returns the index of the fault's kind in `fault_kinds`.
     pub fn kind_of(&self, fault: &Fault) -> usize {
         self.fault_kinds.binary_search(&fault.kind).unwrap_or(0)
     }
 
-    /// One sentence for the whole verdict: the first reason of the gravest checks, or what was found to be in order.
+    /// Summarizes the verdict in one sentence: the first reason among the checks with the worst result, or the list of checks that passed.
     pub fn reason(&self) -> String {
         shortened(&self.full_reason(), REASON_LIMIT)
     }
@@ -122,9 +121,9 @@ impl<'a> Facts<'a> {
 
     fn full_reason(&self) -> String {
         let verdict = self.inputs.verdict;
-        let gravest = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
+        let worst = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
         let reasons: Vec<&str> =
-            gravest.map(|check| check.reason.as_str()).filter(|text| !text.is_empty()).collect();
+            worst.map(|check| check.reason.as_str()).filter(|text| !text.is_empty()).collect();
         match (verdict.validity, reasons.first()) {
             (Validity::Valid, _) => {
                 let names: Vec<String> =
@@ -142,7 +141,7 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// The position of an outcome in [`OUTCOMES`].
+/// Returns the index of an outcome in [`OUTCOMES`].
 pub(crate) fn outcome(completion: Completion<'_>) -> usize {
     match completion {
         Completion::Ok { .. } => 0,
@@ -169,10 +168,10 @@ fn functions(operations: &[Operation]) -> BTreeMap<String, FunctionFacts> {
     functions
 }
 
-/// A histogram of microseconds to three digits that grows as needed.
+/// Creates an auto-resizing histogram of microseconds with three significant digits.
 pub(crate) fn histogram() -> Histogram<u64> {
     let mut histogram = Histogram::new_with_bounds(1, 3_600_000_000, 3)
-        .unwrap_or_else(|error| unreachable!("an hour in microseconds are bounds of a histogram: {error}"));
+        .unwrap_or_else(|error| unreachable!("the histogram bounds are valid: {error}"));
     histogram.auto(true);
     histogram
 }

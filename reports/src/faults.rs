@@ -1,8 +1,8 @@
-//! Faults as intervals, and what the observer saw, out of the events of the named processes.
+//! Extracts fault intervals and observations from the events of the nemesis and the observer.
 //!
-//! An action of the nemesis is two events, at its beginning and at its end. Between the two events of an `apply` the fault
-//! becomes active, between those of an `undo` it ends; what lies between is its interval. Histories of other tools have
-//! no `action`: `start…` and `stop…` are taken for apply and undo as Jepsen's nemeses mean them, anything else for a moment.
+//! Each nemesis action records two events, at its start and at its end. A fault becomes active during its `apply` action and ends during
+//! its `undo` action. Other tools record no `action` field: following Jepsen, `start…` counts as apply, `stop…` as undo, and anything else
+//! as an instantaneous fault.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use labrys_history::{Event, History, Process, Value};
 
 use crate::describe::display_name;
 
-/// A fault, from its application to its undoing.
+/// A fault, from apply to undo.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fault {
-    /// Its identity in the schedule, or a running number.
+    /// The fault's ID in the schedule, or a sequence number.
     pub id: String,
     /// `partition`, `pause`, `kill`, …
     pub kind: String,
@@ -22,7 +22,7 @@ pub(crate) struct Fault {
     /// Whether it took effect; `None` if the history does not say.
     pub took_effect: Option<bool>,
     pub evidence: String,
-    /// What went wrong in applying or undoing it.
+    /// Errors from applying or undoing the fault.
     pub errors: Vec<String>,
     pub apply_ns: u64,
     pub applied_ns: Option<u64>,
@@ -31,12 +31,12 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    /// The end of the interval, given that of the history.
+    /// Returns the end of the fault's interval, or `history_end_ns` if it was never undone.
     pub fn end_ns(&self, history_end_ns: u64) -> u64 {
         self.undone_ns.or(self.undo_ns).unwrap_or(history_end_ns)
     }
 
-    /// Whether the fault took effect: `yes`, `no`, `unknown`.
+    /// Formats whether the fault took effect: `yes`, `no` or `unknown`.
     pub fn effect(&self) -> &'static str {
         match self.took_effect {
             Some(true) => "yes",
@@ -53,7 +53,7 @@ pub(crate) struct Leader {
     pub term: Option<i64>,
 }
 
-/// Something else that the observer saw.
+/// An observer event that is neither a leader nor a clock offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Observation {
     pub time_ns: u64,
@@ -63,7 +63,7 @@ pub(crate) struct Observation {
     pub detail: String,
 }
 
-/// The text of a value without the quotes of a string.
+/// Formats a value, without quotes if it is a string.
 pub(crate) fn plain(value: &Value) -> String {
     value.as_text().map_or_else(|| value.to_string(), str::to_owned)
 }
@@ -72,10 +72,10 @@ pub(crate) fn plain(value: &Value) -> String {
 enum Action {
     Apply,
     Undo,
-    Moment,
+    Instant,
 }
 
-/// The faults in order of application. O(events + faults²) at worst, for faults that are all open at once.
+/// Returns the faults in the order in which they were applied. O(events + faults²) in the worst case, when all faults are open at once.
 pub(crate) fn faults(history: &History) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
     let mut open: Vec<usize> = Vec::new();
@@ -98,20 +98,20 @@ pub(crate) fn faults(history: &History) -> Vec<Fault> {
             }
         };
         let fault = &mut faults[position];
-        learn(fault, event);
+        update(fault, event);
         match action {
             Action::Apply if event.time_ns > fault.apply_ns || found.is_some() => {
                 fault.applied_ns = Some(event.time_ns);
             }
             Action::Apply => {}
-            // It is still there, and is tried again.
+            // The undo failed, so the fault is still active and the nemesis will retry.
             Action::Undo if event.error().is_some() => fault.undo_ns = None,
             Action::Undo if fault.undo_ns.is_none() => fault.undo_ns = Some(event.time_ns),
             Action::Undo => {
                 fault.undone_ns = Some(event.time_ns);
                 open.retain(|&other| other != position);
             }
-            Action::Moment => {
+            Action::Instant => {
                 fault.undone_ns = Some(event.time_ns);
                 open.retain(|&other| found.is_none() || other != position);
             }
@@ -133,11 +133,11 @@ fn action_and_kind(event: &Event) -> (Action, String) {
             return (action, if kind.is_empty() { "nemesis".to_owned() } else { kind.to_owned() });
         }
     }
-    (Action::Moment, f.to_owned())
+    (Action::Instant, f.to_owned())
 }
 
-/// Takes over what an event adds to the knowledge of a fault.
-fn learn(fault: &mut Fault, event: &Event) {
+/// Merges the details of a nemesis event into its fault.
+fn update(fault: &mut Fault, event: &Event) {
     let value = &event.value;
     if let Some(what) = value.get("what") {
         fault.what = plain(what);
@@ -161,10 +161,10 @@ fn learn(fault: &mut Fault, event: &Event) {
     }
 }
 
-/// By node: when its clock was how far ahead of the machine's, in microseconds.
+/// Each node's clock samples: (time in nanoseconds, offset from the host clock in microseconds).
 pub(crate) type Clocks = BTreeMap<String, Vec<(u64, i64)>>;
 
-/// What the observer saw, in order of time: leaders, clocks, and the rest.
+/// Splits the observer's events into leaders, clock offsets and all others, each in time order.
 pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Observation>) {
     let (mut leaders, mut clocks, mut others) = (Vec::new(), Clocks::new(), Vec::new());
     for event in history.named(Process::OBSERVER) {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nemesis_of_another_tool_is_understood_by_start_and_stop() {
+    fn jepsen_start_and_stop_delimit_a_fault() {
         let names = ["start-partition", "start-partition", "stop-partition", "stop-partition", "bump-clock"];
         let events = names
             .iter()

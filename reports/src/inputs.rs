@@ -1,41 +1,41 @@
-//! What a report is made of: the three inputs from the harness and the checkers.
+//! The inputs of a report.
 
 use labrys_checker::verdict::Verdict;
 use labrys_history::History;
 use serde::{Deserialize, Serialize};
 
-/// Everything that a report may look at.
+/// Everything that a report depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct Inputs<'a> {
-    /// What happened: operations, faults (process `nemesis`) and observations (process `observer`).
+    /// Operations, faults (process `nemesis`) and observations (process `observer`).
     pub history: &'a History,
-    /// What the checkers say of it.
+    /// The checkers' verdict on the history.
     pub verdict: &'a Verdict,
-    /// What was run, for people.
+    /// Metadata of the run.
     pub run: &'a RunDescription,
 }
 
-/// What was run. All of it is shown and none of it is interpreted, but for `concurrency`.
+/// Metadata of a run. Reports display these fields; only `concurrency` affects the layout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunDescription {
-    /// The test's name: `register`, or the name of a file that was checked.
+    /// The name of the test, e.g. `register`, or of the file that was checked.
     pub name: String,
-    /// The file of the history, if its line `index + 1` is the event with that index; otherwise empty.
+    /// Path of the history file if event `index` is on line `index + 1`; otherwise empty.
     pub history: String,
-    /// When it began, as it is to be shown: `2026-11-21T03:33:56Z`. Empty if unknown.
+    /// Start time, formatted for display: `2026-11-21T03:33:56Z`. Empty if unknown.
     pub started: String,
     /// The seed, if there was one.
     pub seed: Option<u64>,
     /// The command line that repeats the run. Empty if unknown.
     pub command: String,
-    /// The number of client threads. Process `p` ran on thread `p mod concurrency`, and has its lane in the timeline; without
-    /// it, processes share lanes where their lifetimes allow it.
+    /// The number of client threads. Process `p` ran on thread `p mod concurrency` and is drawn in that thread's lane. If `None`, processes
+    /// share a lane when their lifetimes do not overlap.
     pub concurrency: Option<u64>,
-    /// The resolved configuration, by name, in the order in which to show it.
+    /// The resolved configuration as (name, value), in display order.
     pub configuration: Vec<(String, String)>,
-    /// Other files of the run that the report has a link to: what, and where, seen from the report.
+    /// Links to other files of the run, as (label, path relative to the report).
     pub files: Vec<(String, String)>,
-    /// Versions of what took part: Labrys, the system under test, the kernel.
+    /// Versions of Labrys, the system under test and the kernel, as (name, version).
     pub versions: Vec<(String, String)>,
 }

@@ -1,9 +1,8 @@
-//! Lanes: which row of the timeline an operation is drawn in.
+//! Assigns operations to lanes, the rows of the timeline.
 //!
-//! A process is retired when an operation of it ends `info`, so that a long run has many more processes than threads. With
-//! the number of threads known, process `p` has the lane of its thread, `p mod concurrency`. Without it, or where processes have names, lifetimes
-//! of processes are packed into lanes greedily in order of their beginning (interval partitioning: the fewest
-//! lanes possible). O(n log n).
+//! A process is retired after an `info` completion, so a long run has many more processes than threads. If the number of threads is known,
+//! process `p` gets lane `p mod concurrency`. Otherwise, or if processes have names, their lifetimes are packed greedily in order of start
+//! time (interval partitioning), which uses the fewest possible lanes. O(n log n).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -12,7 +11,7 @@ use labrys_history::{Operation, Process};
 
 use crate::describe::display_name;
 
-/// The rows of the client operations.
+/// The lane assignment of all client operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lanes<'h> {
     pub of_operation: Vec<u32>,
@@ -21,7 +20,7 @@ pub(crate) struct Lanes<'h> {
 }
 
 impl<'h> Lanes<'h> {
-    /// The lanes of `operations`, which are in order of invocation.
+    /// Assigns lanes to `operations`, which must be in order of invocation.
     pub fn new(operations: &[Operation<'h>], concurrency: Option<u64>) -> Lanes<'h> {
         let by_thread =
             concurrency.filter(|&threads| threads > 0).and_then(|threads| by_thread(operations, threads));
@@ -41,7 +40,7 @@ impl<'h> Lanes<'h> {
         lanes
     }
 
-    /// The name of a lane: its processes, as many as fit.
+    /// Returns a lane's label: its first three processes.
     pub fn name(&self, lane: usize) -> String {
         let shown: Vec<String> = self.processes[lane].iter().take(3).map(display_name).collect();
         let more = if self.processes[lane].len() > 3 { " …" } else { "" };
@@ -49,7 +48,7 @@ impl<'h> Lanes<'h> {
     }
 }
 
-/// Lanes by thread, numbered without gaps in the order of the threads; `None` if a process has a name in place of a number.
+/// Assigns one lane per thread, numbered consecutively. Returns `None` if any process has a name instead of a number.
 fn by_thread<'h>(operations: &[Operation<'h>], threads: u64) -> Option<BTreeMap<&'h Process, u32>> {
     let thread = |operation: &Operation| operation.process().number().map(|number| number % threads);
     let used: BTreeSet<u64> = operations.iter().map(thread).collect::<Option<_>>()?;
@@ -97,7 +96,7 @@ mod tests {
 
     use super::*;
 
-    /// A history of one read after the other: process, when it was invoked, and when its client gave up.
+    /// Builds a history of reads from (process, invocation time, time at which the client gave up).
     fn history(operations: &[(u64, u64, Option<u64>)]) -> History {
         let mut events: Vec<Event> = Vec::new();
         for &(process, from_ns, to_ns) in operations {
@@ -118,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn without_threads_a_process_takes_the_lane_of_one_that_is_gone() {
+    fn without_a_thread_count_lanes_are_reused() {
         let history = history(&[(7, 1, Some(2)), (8, 2, None), (9, 3, Some(5)), (11, 5, None)]);
         assert_eq!(Lanes::new(&history.operations(), None).of_operation, [0, 1, 0, 2]);
     }

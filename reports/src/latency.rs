@@ -1,8 +1,8 @@
-//! Latency over time: every operation as a point by outcome, and below it the quantiles of what succeeded. Logarithmic,
-//! with the faults shaded.
+//! Plots latency over time on a logarithmic scale, with faults shaded: a scatter plot by outcome, and below it the quantiles of successful
+//! operations.
 //!
-//! Points are thinned, for each outcome, to one for every cell of a grid of pixels, the slowest operation of the cell standing for
-//! all; the grid grows coarser until few enough are left. Outliers survive that by construction. O(n) for a grid.
+//! The scatter plot is downsampled per outcome to the slowest operation in each cell of a pixel grid, which preserves outliers. The grid is
+//! coarsened until few enough points remain; each pass is O(n).
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ use crate::report::ReportError;
 
 const SCATTER_HEIGHT_PX: u32 = 330;
 const QUANTILES_HEIGHT_PX: u32 = 230;
-/// Points that a picture may have of each outcome, about 100 bytes each (a cross is two elements). Of the large signs
-/// fewer, or they would hide the small ones.
+/// Maximum number of points per outcome, at about 100 bytes each (a cross is two elements). The larger markers get lower limits so that
+/// they do not hide the small ones.
 const POINTS_LIMITS: [usize; 3] = [6_000, 1_000, 800];
-/// Windows into which the run is cut for quantiles.
+/// Number of time windows for quantiles.
 const WINDOWS: u64 = 60;
-const QUANTILES: [(f64, &str); 4] = [(0.5, "median"), (0.95, "95 %"), (0.99, "99 %"), (1.0, "slowest")];
+const QUANTILES: [(f64, &str); 4] = [(0.5, "median"), (0.95, "p95"), (0.99, "p99"), (1.0, "max")];
 
-/// An operation that was completed: when it was invoked, how long it took, how it ended.
+/// A completed operation: invocation time, latency and outcome.
 #[derive(Clone, Copy)]
 struct Point {
     seconds: f64,
@@ -56,7 +56,7 @@ fn points(facts: &Facts<'_>) -> Vec<Point> {
     completed.collect()
 }
 
-/// A little more than the latencies, in milliseconds.
+/// Returns the range of the latency axis in milliseconds, with some padding.
 fn latency_range(points: &[Point]) -> std::ops::Range<f64> {
     let widen = |(low, high): (f64, f64), p: &Point| (low.min(p.milliseconds), high.max(p.milliseconds));
     let (low, high) = points.iter().fold((f64::INFINITY, 0.0_f64), widen);
@@ -66,8 +66,13 @@ fn latency_range(points: &[Point]) -> std::ops::Range<f64> {
     low * 0.7..(high * 1.5).max(low * 20.0)
 }
 
-/// The slowest point of each cell of a grid that is as fine as the limit of the outcome allows.
-fn thinned(points: &[Point], outcome: usize, facts: &Facts<'_>, range: &std::ops::Range<f64>) -> Vec<Point> {
+/// Keeps the slowest point of each cell, on the finest grid that meets the outcome's limit.
+fn downsampled(
+    points: &[Point],
+    outcome: usize,
+    facts: &Facts<'_>,
+    range: &std::ops::Range<f64>,
+) -> Vec<Point> {
     let duration = seconds_range(facts).end;
     let height = (range.end / range.start).log10();
     let mut cell_px = 1.5;
@@ -104,21 +109,21 @@ fn scatter(
     points: &[Point],
     range: &std::ops::Range<f64>,
 ) -> Result<(), Error> {
-    let panel = Panel { title: "Latency of each operation", label: milliseconds_text, is_lowest: false };
+    let panel = Panel { title: "Latency of each operation", label: milliseconds_text, is_bottom: false };
     let mut chart = chart(area, facts, &panel, LogCoord::from(range.clone().log_scale()))?;
     let of = |outcome: usize| {
-        let points = thinned(points, outcome, facts, range).into_iter();
+        let points = downsampled(points, outcome, facts, range).into_iter();
         points.map(|point| (point.seconds, point.milliseconds))
     };
     let [ok, fail, info] = OUTCOME_COLOURS;
     chart.draw_series(of(1).map(|at| Cross::new(at, 2, fail.mix(0.8).stroke_width(1))))?;
     chart.draw_series(of(0).map(|at| Circle::new(at, 1, ok.mix(0.8).filled())))?;
     chart.draw_series(of(2).map(|at| TriangleMarker::new(at, 4, info.filled())))?;
-    legend_of_outcomes(area, points)
+    outcome_legend(area, points)
 }
 
-/// A sign and a word per outcome, above the plot at its right; plotters' own legend would cover points.
-fn legend_of_outcomes(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
+/// Draws the legend above the plot, because plotters' own legend would cover points.
+fn outcome_legend(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
     let mut x = WIDTH_PX as i32 - 330;
     for (position, name) in OUTCOMES.iter().enumerate() {
         let number = points.iter().filter(|point| point.outcome == position).count();
@@ -128,14 +133,14 @@ fn legend_of_outcomes(area: &Area<'_>, points: &[Point]) -> Result<(), Error> {
             1 => area.draw(&Cross::new((x, 18), 4, colour.stroke_width(1)))?,
             _ => area.draw(&TriangleMarker::new((x, 18), 5, colour.filled()))?,
         }
-        let words = format!("{name} ({})", crate::describe::count(number as u64));
-        area.draw(&Text::new(words, (x + 9, 12), text(13)))?;
+        let caption = format!("{name} ({})", crate::describe::count(number as u64));
+        area.draw(&Text::new(caption, (x + 9, 12), text(13)))?;
         x += 110;
     }
     Ok(())
 }
 
-/// The quantiles of the successful operations in windows of equal length, in milliseconds at the middle of each window.
+/// Returns one series per quantile: the latency of successful operations in milliseconds, at the midpoint of each window.
 fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
     let window_ns = (facts.end_ns / WINDOWS).max(1);
     let mut windows: BTreeMap<u64, hdrhistogram::Histogram<u64>> = BTreeMap::new();
@@ -154,12 +159,12 @@ fn series(facts: &Facts<'_>) -> [Vec<(f64, f64)>; QUANTILES.len()] {
 }
 
 fn quantiles(area: &Area<'_>, facts: &Facts<'_>, range: &std::ops::Range<f64>) -> Result<(), Error> {
-    let title = "Quantiles of the latency of successful operations";
-    let panel = Panel { title, label: milliseconds_text, is_lowest: true };
+    let title = "Latency quantiles of successful operations";
+    let panel = Panel { title, label: milliseconds_text, is_bottom: true };
     let mut chart = chart(area, facts, &panel, LogCoord::from(range.clone().log_scale()))?;
     let mut lines = Vec::new();
     for ((points, (_, name)), colour) in series(facts).into_iter().zip(QUANTILES).zip(LINES) {
-        // One window alone would be a line without length.
+        // Without markers, a single window would be an invisible line of zero length.
         chart.draw_series(points.iter().map(|&at| Circle::new(at, 2, colour.filled())))?;
         lines.push(Line { name: name.to_owned(), colour, dash: None, points });
     }

@@ -1,19 +1,17 @@
-//! Verdict and history into pictures and words: the HTML report with its timeline, plots of latency and rate, the
-//! terminal's summary, and results for CI pipelines.
+//! Renders a verdict and its history: the HTML report with its timeline, latency and throughput plots, the terminal summary, and results
+//! for CI pipelines.
 //!
-//! This crate checks nothing. It draws the evidence of a [`Verdict`](labrys_checker::verdict::Verdict) and computes
-//! nothing about correctness; a verdict that is older than this release, or names operations that the history does not
-//! have, is drawn as far as it goes.
+//! This crate checks nothing. It displays the evidence in a [`Verdict`](labrys_checker::verdict::Verdict), even if the verdict comes from
+//! another release or names operations that the history lacks.
 //!
-//! The way through it: [`Inputs`] → `facts` (operations, faults, lanes, the operations that the evidence names: everything
-//! that more than one output needs, computed once) → [`report`] (`index.html` with the interactive timeline in
-//! `assets/*.js`, `timeline.svg`, `latency.svg`, `rate.svg`), [`summary`]. For pipelines: [`Inputs`] → [`ci::Suite`] → text.
+//! Start with [`Inputs`]. The `facts` module indexes them once for [`report`] (the HTML page and SVG files) and [`summary`] (terminal
+//! text). For pipelines, [`ci::Suite`] turns them into test cases.
 //!
 //! Invariants:
-//! - the same inputs give the same bytes: no clock, no randomness, no hash order;
-//! - everything from outside (names, keys, values, errors) is escaped where it is written, by maud in HTML and SVG and by
-//!   the `columns` module in the embedded JSON;
-//! - time and size are linear in the history, but for sorting; a page of 100,000 operations stays below 10 MB.
+//! - Output is deterministic: it depends on no clock, randomness or hash order.
+//! - Inputs are untrusted. The `describe` module cleans and shortens every string, maud escapes HTML and SVG, and `columns` escapes the
+//!   embedded JSON. Arithmetic on numbers from a verdict saturates.
+//! - Time and size are linear in the history, apart from sorting. A page with 100,000 operations stays below 10 MB.
 
 #![warn(missing_docs)]
 

@@ -1,8 +1,8 @@
-//! `timeline.svg`: the window of the first violation, or the beginning of a run without one, as a static picture: for a README, for
-//! print, for a browser without JavaScript.
+//! Draws `timeline.svg`, a static timeline for READMEs, print and browsers without JavaScript. It shows the first violation, or else the
+//! start of the run.
 //!
-//! Written as SVG by maud (which escapes), not by a plotting library: bars, hatches and fades are what it is made of.
-//! Every element has an end tag, since SVG is XML.
+//! The SVG is written with maud, which escapes text; a plotting library would not help with bars, hatching and gradients. Every element
+//! needs an end tag, because SVG is XML.
 
 use std::collections::BTreeMap;
 
@@ -22,26 +22,26 @@ const GUTTER_PX: f64 = 104.0;
 const RIGHT_PX: f64 = 20.0;
 const LANE_PX: f64 = 30.0;
 const BAR_PX: f64 = 20.0;
-/// About the width of a character of the labels.
+/// Approximate width of one label character.
 const CHARACTER_PX: f64 = 6.6;
-/// Operations shown of a run without violation.
+/// Number of operations shown when there is no violation.
 const OPERATIONS_SHOWN: usize = 120;
 const LEADERS_SHOWN: usize = 40;
-/// Reasons of candidates that are written out.
+/// Maximum number of candidates whose reasons are listed.
 const NOTES_SHOWN: usize = 6;
-/// Steps of the linearization that get their number.
+/// Number of final linearization steps that are labelled with their position.
 const NUMBERED_STEPS: u64 = 40;
 
-/// Why an operation is in the picture.
+/// An operation's role in the violation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// Its completion ends the prefix that cannot be linearized.
-    Unplaceable,
-    /// It is in flight, but does not help.
+    /// Its completion ends the non-linearizable prefix.
+    Offending,
+    /// It is in flight, but linearizing it does not resolve the violation.
     Candidate,
-    /// It has this position in the linearization, from 1.
+    /// It has this 1-based position in the linearization.
     Step(u64),
-    /// None: context.
+    /// It is not involved.
     Context,
 }
 
@@ -59,7 +59,7 @@ impl Scale {
     }
 }
 
-/// A bar, in pixels.
+/// An operation's bar, in pixels.
 struct Bar<'a> {
     operation: &'a Operation<'a>,
     role: Role,
@@ -72,7 +72,7 @@ impl Bar<'_> {
     fn classes(&self) -> String {
         let outcome = ["lt-ok", "lt-fail", "lt-info"][outcome(self.operation.completion())];
         let role = match self.role {
-            Role::Unplaceable => "lt-unplaceable",
+            Role::Offending => "lt-unplaceable",
             Role::Candidate => "lt-candidate",
             Role::Step(_) => "lt-step",
             Role::Context => "lt-context",
@@ -85,23 +85,23 @@ struct Scene<'a> {
     facts: &'a Facts<'a>,
     scale: Scale,
     violation: Option<&'a Violation<'a>>,
-    /// The first broken invariant, where no violation is to be shown.
+    /// The first violated invariant, if there is no linearizability violation to show.
     broken: Option<BrokenInvariant<'a>>,
     /// Positions of operations with their roles, by lane.
     lanes: BTreeMap<u32, Vec<(usize, Role)>>,
     faults: Vec<&'a Fault>,
 }
 
-/// Evidence that is about no order of operations: two leaders in a term, unequal digests, a panic.
+/// Evidence other than a linearizability violation: two leaders in one term, diverging digests, a panic.
 #[derive(Clone, Copy)]
 struct BrokenInvariant<'a> {
     what: &'a str,
-    /// The event that completes it.
+    /// The last event of the evidence.
     event: u64,
     at_ns: u64,
 }
 
-/// The one that was complete first.
+/// Returns the violation whose evidence ends first.
 fn first_broken<'a>(facts: &Facts<'a>) -> Option<BrokenInvariant<'a>> {
     let evidence = facts.inputs.verdict.checks.iter().flat_map(CheckVerdict::all_evidence);
     let broken = evidence.filter_map(|evidence| {
@@ -113,7 +113,7 @@ fn first_broken<'a>(facts: &Facts<'a>) -> Option<BrokenInvariant<'a>> {
     broken.min_by_key(|broken| (broken.at_ns, broken.event))
 }
 
-/// Some operations before what is broken, and a few after it.
+/// Returns a time window that mostly precedes the violation and extends a little past it.
 fn around(broken: &BrokenInvariant<'_>, facts: &Facts<'_>) -> Scale {
     let position = facts.operations.partition_point(|operation| operation.invoke_time_ns() <= broken.at_ns);
     let time_of =
@@ -147,7 +147,7 @@ pub(crate) fn svg(facts: &Facts<'_>) -> String {
     Scene { facts, scale, violation, broken, lanes, faults }.draw()
 }
 
-/// The time by which the first operations were invoked.
+/// Returns the end of the window that contains the first operations.
 fn beginning_ns(facts: &Facts<'_>) -> u64 {
     match facts.operations.get(OPERATIONS_SHOWN) {
         Some(operation) => operation.invoke_time_ns(),
@@ -169,7 +169,7 @@ fn roles(facts: &Facts<'_>, violation: &Violation<'_>) -> BTreeMap<usize, Role> 
         }
     }
     if let Some(position) = violation.operation {
-        roles.insert(position, Role::Unplaceable);
+        roles.insert(position, Role::Offending);
     }
     roles
 }
@@ -178,9 +178,9 @@ fn is_shown(operation: &Operation, role: Role, violation: Option<&Violation<'_>>
     if operation.invoke_time_ns() > scale.to_ns {
         return false;
     }
-    let gave_up_or_done = operation.completion().time_ns().unwrap_or(u64::MAX);
+    let end_ns = operation.completion().time_ns().unwrap_or(u64::MAX);
     let is_open = matches!(operation.completion(), Completion::Info { .. });
-    let overlaps = gave_up_or_done >= scale.from_ns || (is_open && role != Role::Context);
+    let overlaps = end_ns >= scale.from_ns || (is_open && role != Role::Context);
     let same_key = match violation.and_then(|violation| violation.key.as_ref()) {
         Some(key) => operation.key().is_some_and(|k| display_key(k) == *key),
         None => true,
@@ -293,11 +293,11 @@ impl Scene<'_> {
                 rect x=(px(x)) y=(px(y + 2.0)) width=(px(end - x)) height="16" rx="2"
                     fill=(hex(shade(self.facts, fault)))
                     fill-opacity=(if missed.is_empty() { "0.85" } else { "0.3" }) {}
-                @let words = format!("{}{missed}", shortened(&fault.what, 90));
-                @let inside = end - x > words.chars().count() as f64 * CHARACTER_PX;
+                @let caption = format!("{}{missed}", shortened(&fault.what, 90));
+                @let inside = end - x > caption.chars().count() as f64 * CHARACTER_PX;
                 text class=(if inside { "lt-on-fault" } else { "lt-label lt-halo" })
                     x=(px(if inside || x < WIDTH_PX / 2.0 { x + 6.0 } else { x - 6.0 }))
-                    text-anchor=(if inside || x < WIDTH_PX / 2.0 { "start" } else { "end" }) y=(px(y + 14.0)) { (words) }
+                    text-anchor=(if inside || x < WIDTH_PX / 2.0 { "start" } else { "end" }) y=(px(y + 14.0)) { (caption) }
             }
         }
     }
@@ -308,8 +308,8 @@ impl Scene<'_> {
         }
         let leaders = &self.facts.leaders;
         let before = leaders.partition_point(|seen| seen.time_ns < self.scale.from_ns).saturating_sub(1);
-        let in_sight = leaders[before..].iter().take_while(|seen| seen.time_ns <= self.scale.to_ns);
-        let shown: Vec<_> = in_sight.take(LEADERS_SHOWN).collect();
+        let visible = leaders[before..].iter().take_while(|seen| seen.time_ns <= self.scale.to_ns);
+        let shown: Vec<_> = visible.take(LEADERS_SHOWN).collect();
         html! {
             text.lt-lane x=(px(GUTTER_PX - 10.0)) y=(px(y + 15.0)) { "leader" }
             @for (number, seen) in shown.iter().enumerate() {
@@ -321,10 +321,10 @@ impl Scene<'_> {
                 @let term = seen.term.map_or_else(String::new, |term| format!(" · term {term}"));
                 @let node = format!("{earlier}{}", shortened(&seen.node, 16));
                 @let room = shown.get(number + 1).map_or(f64::MAX, |next| self.scale.x(next.time_ns) - x - 5.0);
-                // What does not fit before the next leader is left out; the page has it all.
-                @let fits = |words: &String| words.chars().count() as f64 * CHARACTER_PX < room;
-                @if let Some(words) = [format!("{node}{term}"), node].into_iter().find(fits) {
-                    text.lt-label.lt-halo x=(px(x + 5.0)) y=(px(y + 15.0)) { (words) }
+                // Omit labels that would overlap the next leader. The page lists all leaders.
+                @let fits = |caption: &String| caption.chars().count() as f64 * CHARACTER_PX < room;
+                @if let Some(caption) = [format!("{node}{term}"), node].into_iter().find(fits) {
+                    text.lt-label.lt-halo x=(px(x + 5.0)) y=(px(y + 15.0)) { (caption) }
                 }
             }
         }
@@ -344,18 +344,18 @@ impl Scene<'_> {
                 @let bars = self.bars(operations, y + (LANE_PX - BAR_PX) / 2.0);
                 @for bar in &bars { (self.bar(bar)) }
                 @for bar in &bars { (self.labels(bar)) }
-                (self.came_from_before(operations, y + (LANE_PX - BAR_PX) / 2.0 - 1.5))
+                (self.earlier_candidates(operations, y + (LANE_PX - BAR_PX) / 2.0 - 1.5))
             }
         }
     }
 
-    /// The process of a lane in this picture; of several the last, which is the one that matters.
+    /// Returns the last process visible in a lane, which is the one closest to the violation.
     fn processes(&self, lane: u32, operations: &[(usize, Role)]) -> String {
         let last = operations.last().map(|(position, _)| self.facts.operations[*position].process());
         last.map_or_else(|| self.facts.lanes.name(lane as usize), display_name)
     }
 
-    /// Where the bars of a lane are. One of unknown outcome reaches to the next of its lane, or to the right edge.
+    /// Lays out a lane's bars. An operation with an unknown outcome extends to the next operation, or to the right edge.
     fn bars(&self, operations: &[(usize, Role)], y: f64) -> Vec<Bar<'_>> {
         let bar = |(number, (position, role)): (usize, &(usize, Role))| {
             let operation = &self.facts.operations[*position];
@@ -381,7 +381,7 @@ impl Scene<'_> {
         }
     }
 
-    /// The label in or beside a bar, and above it its number; after all bars, so that none covers them.
+    /// Draws a bar's label and number. Call this after drawing all bars, so that none covers them.
     fn labels(&self, bar: &Bar<'_>) -> Markup {
         let label = shortened(&describe::label(bar.operation), 40);
         let fits = label.chars().count() as f64 * CHARACTER_PX + 8.0 <= bar.width;
@@ -390,11 +390,11 @@ impl Scene<'_> {
         html! {
             @if fits {
                 text.lt-label x=(px(bar.x + 6.0)) y=(px(bar.y + 14.0)) { (label) }
-            } @else if matches!(bar.role, Role::Unplaceable) {
+            } @else if matches!(bar.role, Role::Offending) {
                 text.lt-label.lt-halo x=(px(bar.x + bar.width + 4.0)) y=(px(bar.y + 14.0)) { (label) }
             }
             @match bar.role {
-                Role::Unplaceable => text.lt-badge x=(px(bar.x)) y=(above) { "✗ #" (bar.operation.invoke_index()) },
+                Role::Offending => text.lt-badge x=(px(bar.x)) y=(above) { "✗ #" (bar.operation.invoke_index()) },
                 Role::Candidate if bar.operation.invoke_time_ns() >= self.scale.from_ns => {
                     text.lt-number x=(px(bar.x + 1.0)) y=(above) { "#" (bar.operation.invoke_index()) }
                 },
@@ -406,8 +406,8 @@ impl Scene<'_> {
         }
     }
 
-    /// The names of a lane's candidates that began before the window, which may leave nothing of their bars.
-    fn came_from_before(&self, operations: &[(usize, Role)], y: f64) -> Markup {
+    /// Names the candidates that were invoked before the window, whose bars may not be visible.
+    fn earlier_candidates(&self, operations: &[(usize, Role)], y: f64) -> Markup {
         let of_lane = operations.iter().filter(|(_, role)| *role == Role::Candidate);
         let numbers: Vec<String> = of_lane
             .map(|(position, _)| &self.facts.operations[*position])
@@ -424,28 +424,28 @@ impl Scene<'_> {
     fn tooltip(&self, operation: &Operation, role: Role) -> String {
         let end = self.facts.times.end(operation.completion());
         let role = match role {
-            Role::Unplaceable => "; cannot be linearized".to_owned(),
+            Role::Offending => "; cannot be linearized".to_owned(),
             Role::Candidate => "; in flight, does not help".to_owned(),
             Role::Step(number) => format!("; position {number} in the linearization"),
             Role::Context => String::new(),
         };
-        let words = shortened(&describe::sentence(operation), 120);
+        let caption = shortened(&describe::sentence(operation), 120);
         let begin = self.facts.times.time(operation.invoke_time_ns());
         format!(
-            "#{} process {}: {words} ({begin} – {end}){role}",
+            "#{} process {}: {caption} ({begin} – {end}){role}",
             operation.invoke_index(),
             display_name(operation.process())
         )
     }
 
     fn prefix_end(&self, top: f64, bottom: f64) -> Markup {
-        let (at_ns, words) = match (self.violation, &self.broken) {
+        let (at_ns, caption) = match (self.violation, &self.broken) {
             (Some(violation), _) => {
-                let words = {
+                let caption = {
                     let headline = summary::headline(violation.proof);
                     format!("not linearizable from here on{headline} (event {})", violation.proof.prefix_end)
                 };
-                (violation.prefix_end_ns, words)
+                (violation.prefix_end_ns, caption)
             }
             (None, Some(broken)) => {
                 (broken.at_ns, format!("{} (event {})", shortened(broken.what, 110), broken.event))
@@ -455,11 +455,11 @@ impl Scene<'_> {
         let x = self.scale.x(at_ns);
         html! {
             line.lt-end x1=(px(x)) x2=(px(x)) y1=(px(top)) y2=(px(bottom + 6.0)) {}
-            text.lt-end-text x=(px(x - 5.0)) y=(px(bottom + 14.0)) { (words) }
+            text.lt-end-text x=(px(x - 5.0)) y=(px(bottom + 14.0)) { (caption) }
         }
     }
 
-    /// The state and the reasons in words, and their height.
+    /// Draws the final state and the reasons for rejecting each candidate. Also returns their height.
     fn notes(&self, y: f64) -> (Markup, f64) {
         let Some(violation) = self.violation else { return (html! {}, 0.0) };
         let proof = violation.proof;
@@ -473,9 +473,9 @@ impl Scene<'_> {
             ),
         )];
         for candidate in proof.candidates.iter().take(NOTES_SHOWN) {
-            let words =
+            let caption =
                 format!("✗  #{}  {}:  {}", candidate.operation, candidate.description, candidate.reason);
-            lines.push(("lt-note", shortened(&words, 150)));
+            lines.push(("lt-note", shortened(&caption, 150)));
         }
         if proof.candidates.len() > NOTES_SHOWN {
             lines.push(("lt-note", format!("… and {} more", proof.candidates.len() - NOTES_SHOWN)));
@@ -516,12 +516,12 @@ fn legend(y: f64, with_roles: bool) -> Markup {
     }
     let mut x = 16.0;
     html! {
-        @for (class, words) in entries {
+        @for (class, caption) in entries {
             g class=(class) {
                 rect x=(px(x)) y=(px(y - 11.0)) width="26" height="14" rx="3" {}
-                text.lt-label x=(px(x + 32.0)) y=(px(y)) { (words) }
+                text.lt-label x=(px(x + 32.0)) y=(px(y)) { (caption) }
             }
-            ({ x += 44.0 + words.chars().count() as f64 * CHARACTER_PX; PreEscaped("") })
+            ({ x += 44.0 + caption.chars().count() as f64 * CHARACTER_PX; PreEscaped("") })
         }
     }
 }

@@ -1,8 +1,7 @@
-//! What the plots share: colours that follow the reader's light or dark preference, panels with a time axis over shaded faults,
-//! lines with their names, and the wrapping of what plotters draws.
+//! Shared plotting code: the palette, panels with a time axis and shaded faults, labelled lines, and the SVG wrapper.
 //!
-//! Plotters writes colours as presentation attributes. A style sheet outranks those, so that one rule per colour of the
-//! palette turns a light plot dark where the reader prefers that, standing alone or inside the page.
+//! Plotters writes colours as presentation attributes, which a style sheet overrides. One CSS rule per palette colour therefore gives each
+//! plot a dark theme, both standalone and inside the page.
 
 use plotters::coord::Shift;
 use plotters::coord::ranged1d::ValueFormatter;
@@ -15,22 +14,22 @@ use crate::faults::Fault;
 use crate::report::ReportError;
 
 pub(crate) const WIDTH_PX: u32 = 1100;
-/// Around a panel.
+/// Margin around a panel.
 const MARGIN_PX: i32 = 8;
-/// Width of the labels at the left of a panel.
+/// Width of the y-axis labels.
 const LABELS_PX: i32 = 64;
-/// Height of the line above the axes, for the title and the names of lines.
+/// Height of the row that holds the title and the legend.
 const TITLE_PX: i32 = 24;
-/// Lines of a panel that are named; more names have no room.
-const NAMED_LIMIT: usize = 8;
+/// Maximum number of lines that fit in a legend.
+const LEGEND_LIMIT: usize = 8;
 
-const PAPER: RGBColor = RGBColor(255, 255, 255);
-const INK: RGBColor = RGBColor(31, 35, 40);
+const BACKGROUND: RGBColor = RGBColor(255, 255, 255);
+const FOREGROUND: RGBColor = RGBColor(31, 35, 40);
 const GRID: RGBColor = RGBColor(228, 231, 235);
 /// The colours of outcomes in the order of [`crate::facts::OUTCOMES`].
 pub(crate) const OUTCOME_COLOURS: [RGBColor; 3] =
     [RGBColor(47, 129, 214), RGBColor(201, 69, 138), RGBColor(201, 124, 8)];
-/// Lines that are no outcome: quantiles and functions.
+/// Colours of quantiles, functions and nodes.
 pub(crate) const LINES: [RGBColor; 6] = [
     RGBColor(38, 139, 106),
     RGBColor(94, 84, 199),
@@ -39,7 +38,7 @@ pub(crate) const LINES: [RGBColor; 6] = [
     RGBColor(33, 118, 174),
     RGBColor(110, 110, 30),
 ];
-/// Shades of faults, by kind.
+/// Colours of fault kinds.
 pub(crate) const SHADES: [RGBColor; 5] = [
     RGBColor(226, 88, 75),
     RGBColor(134, 112, 208),
@@ -48,10 +47,10 @@ pub(crate) const SHADES: [RGBColor; 5] = [
     RGBColor(176, 140, 20),
 ];
 
-/// Light and dark form of the colours whose light form would not be seen on dark paper.
+/// Dark-theme replacements for the colours that would be hard to see on a dark background.
 const DARK: [(RGBColor, &str); 12] = [
-    (PAPER, "#0f1318"),
-    (INK, "#d7dde4"),
+    (BACKGROUND, "#0f1318"),
+    (FOREGROUND, "#d7dde4"),
     (GRID, "#262d36"),
     (OUTCOME_COLOURS[0], "#5aa9f0"),
     (OUTCOME_COLOURS[1], "#ee84bd"),
@@ -64,25 +63,25 @@ const DARK: [(RGBColor, &str); 12] = [
     (LINES[5], "#c9c95a"),
 ];
 
-/// `#rrggbb`.
+/// Formats a colour as `#rrggbb`.
 pub(crate) fn hex(colour: RGBColor) -> String {
     format!("#{:02X}{:02X}{:02X}", colour.0, colour.1, colour.2)
 }
 
-/// A coordinate, to a tenth of a pixel.
+/// Formats a coordinate to a tenth of a pixel.
 pub(crate) fn px(coordinate: f64) -> String {
     format!("{coordinate:.1}")
 }
 
-/// What is drawn on: a picture, or a part of it.
+/// A drawing surface: a whole plot or one panel.
 pub(crate) type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
-/// Axes that can be drawn into, time in seconds and a scale of numbers.
+/// A chart whose x-axis is time in seconds.
 pub(crate) type Chart<'a, Y> = ChartContext<'a, SVGBackend<'a>, Cartesian2d<RangedCoordf64, Y>>;
 
 pub(crate) type Error = DrawingAreaErrorKind<std::io::Error>;
 
-/// A picture that names itself and has a dark form.
+/// Runs `draw` and returns the SVG, with an accessible title and a dark theme.
 pub(crate) fn picture(
     name: &'static str,
     height_px: u32,
@@ -93,7 +92,7 @@ pub(crate) fn picture(
     let mut svg = String::new();
     let drawn = {
         let area = SVGBackend::with_string(&mut svg, (WIDTH_PX, height_px)).into_drawing_area();
-        area.fill(&PAPER).and_then(|()| draw(&area)).and_then(|()| area.present())
+        area.fill(&BACKGROUND).and_then(|()| draw(&area)).and_then(|()| area.present())
     };
     drawn.map_err(|error| ReportError::Plot { plot: name, detail: error.to_string() })?;
     let class = format!("{name}-plot");
@@ -111,16 +110,16 @@ pub(crate) fn picture(
     Ok(format!("{opening}<title>{title}</title><style>{style}</style>{rest}"))
 }
 
-/// A part of a picture with axes of its own.
+/// A part of a plot with its own axes.
 pub(crate) struct Panel {
     pub title: &'static str,
-    /// The text of a number at the axis on the left.
+    /// Formats a y-axis tick.
     pub label: fn(&f64) -> String,
-    /// Whether it is the lowest of its picture: the time axis and the faults are named under it.
-    pub is_lowest: bool,
+    /// Whether this is the bottom panel, which carries the time axis label and the fault legend.
+    pub is_bottom: bool,
 }
 
-/// The axes of a panel over the shades of the faults.
+/// Draws a panel's fault shading and axes, and returns the chart.
 pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
     area: &Area<'a>,
     facts: &Facts<'_>,
@@ -130,7 +129,7 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
     let mut chart = ChartBuilder::on(area)
         .margin(MARGIN_PX)
         .margin_top(MARGIN_PX + TITLE_PX)
-        .x_label_area_size(if panel.is_lowest { 40 } else { 26 })
+        .x_label_area_size(if panel.is_bottom { 40 } else { 26 })
         .y_label_area_size(LABELS_PX)
         .build_cartesian_2d(seconds_range(facts), scale)?;
     let range = chart.y_range();
@@ -141,61 +140,61 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
     let mut mesh = chart.configure_mesh();
     mesh.light_line_style(TRANSPARENT)
         .bold_line_style(GRID)
-        .axis_style(INK)
+        .axis_style(FOREGROUND)
         .label_style(text(12))
         .x_label_formatter(&|seconds| rounded(*seconds).to_string())
         .y_label_formatter(&panel.label)
         .x_labels(12)
         .y_labels(6);
-    if panel.is_lowest {
+    if panel.is_bottom {
         mesh.x_desc("seconds since the start").axis_desc_style(text(12));
     }
     mesh.draw()?;
     area.draw(&Text::new(panel.title, (MARGIN_PX + LABELS_PX, 9), text(14)))?;
-    if panel.is_lowest {
-        legend_of_faults(area, facts)?;
+    if panel.is_bottom {
+        fault_legend(area, facts)?;
     }
     Ok(chart)
 }
 
-/// A square and a name per kind of fault, at the left under the axes.
-fn legend_of_faults(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
+/// Draws the legend of fault kinds below the axes.
+fn fault_legend(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
     let (mut x, y) = (MARGIN_PX + LABELS_PX, area.dim_in_pixel().1 as i32 - 14);
     for (kind, colour) in facts.fault_kinds.iter().zip(SHADES) {
         area.draw(&Rectangle::new([(x, y - 5), (x + 16, y + 6)], colour.mix(0.35).filled()))?;
-        let words = shortened(kind, 14);
-        let width = 34 + 7 * words.chars().count() as i32;
-        area.draw(&Text::new(words, (x + 22, y - 6), text(12)))?;
+        let caption = shortened(kind, 14);
+        let width = 34 + 7 * caption.chars().count() as i32;
+        area.draw(&Text::new(caption, (x + 22, y - 6), text(12)))?;
         x += width;
     }
     Ok(())
 }
 
-/// Numbers over time.
+/// A time series.
 pub(crate) struct Line {
     pub name: String,
     pub colour: RGBColor,
-    /// The lengths of a dash and of the gap after it, in pixels.
+    /// Dash and gap lengths in pixels; `None` for a solid line.
     pub dash: Option<(i32, i32)>,
-    /// Time in seconds, and the number.
+    /// (time in seconds, value).
     pub points: Vec<(f64, f64)>,
 }
 
-/// Draws lines, and their names above them at the right, each `name_px` wide.
+/// Draws lines and their legend, in which each entry is `name_px` wide.
 pub(crate) fn draw_lines<'a, Y: Ranged<ValueType = f64>>(
     area: &Area<'a>,
     chart: &mut Chart<'a, Y>,
     lines: Vec<Line>,
     name_px: i32,
 ) -> Result<(), Error> {
-    let mut x = WIDTH_PX as i32 - name_px * lines.len().min(NAMED_LIMIT) as i32 - 10;
+    let mut x = WIDTH_PX as i32 - name_px * lines.len().min(LEGEND_LIMIT) as i32 - 10;
     for (position, line) in lines.into_iter().enumerate() {
         let style = line.colour.stroke_width(2);
         match line.dash {
             None => chart.draw_series(LineSeries::new(line.points, style))?,
             Some((dash, gap)) => chart.draw_series(DashedLineSeries::new(line.points, dash, gap, style))?,
         };
-        if position < NAMED_LIMIT {
+        if position < LEGEND_LIMIT {
             let (dash, gap) = line.dash.unwrap_or((20, 0));
             for from in (x..x + 20).step_by((dash + gap) as usize) {
                 area.draw(&PathElement::new([(from, 19), ((from + dash).min(x + 20), 19)], style))?;
@@ -207,7 +206,7 @@ pub(crate) fn draw_lines<'a, Y: Ranged<ValueType = f64>>(
     Ok(())
 }
 
-/// The range of the time axis, in seconds.
+/// Returns the range of the time axis in seconds.
 pub(crate) fn seconds_range(facts: &Facts<'_>) -> std::ops::Range<f64> {
     0.0..seconds(facts.end_ns).max(0.001)
 }
@@ -216,7 +215,7 @@ pub(crate) fn seconds(time_ns: u64) -> f64 {
     time_ns as f64 / 1e9
 }
 
-/// Without what binary fractions leave behind the third digit.
+/// Rounds to three decimals, which hides floating-point noise.
 pub(crate) fn rounded(number: f64) -> f64 {
     (number * 1_000.0).round() / 1_000.0
 }
@@ -225,12 +224,12 @@ pub(crate) fn shade(facts: &Facts<'_>, fault: &Fault) -> RGBColor {
     SHADES[facts.kind_of(fault) % SHADES.len()]
 }
 
-/// Text of a plot. Plotters takes the height of a font's whole line for its size; SVG takes its em.
+/// Returns a text style. The size is scaled because plotters measures line height, whereas SVG measures ems.
 pub(crate) fn text(size_px: u32) -> TextStyle<'static> {
-    ("sans-serif", f64::from(size_px) * 1.24).into_font().color(&INK)
+    ("sans-serif", f64::from(size_px) * 1.24).into_font().color(&FOREGROUND)
 }
 
-/// A small number of evenly spaced steps: 1, 2 or 5 times a power of ten, so that about `wanted` fit into `length`.
+/// Returns a tick spacing of 1, 2 or 5 times a power of ten, such that about `wanted` ticks fit into `length`.
 pub(crate) fn step(length: f64, wanted: f64) -> f64 {
     let raw = (length / wanted).max(1e-9);
     let power = 10f64.powf(raw.log10().floor());

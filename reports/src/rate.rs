@@ -1,4 +1,4 @@
-//! Operations per second over time, by outcome and by function, with the faults shaded. O(n).
+//! Plots throughput over time, by outcome and by function, with faults shaded. O(n).
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ use crate::plots::{
 use crate::report::ReportError;
 
 const PANEL_HEIGHT_PX: u32 = 230;
-/// Windows into which the run is cut, at most.
+/// Maximum number of time windows.
 const WINDOWS: f64 = 120.0;
-/// Functions that get a line; more could not be distinguished.
+/// Maximum number of functions that get a line. More would be indistinguishable.
 const FUNCTIONS_LIMIT: usize = 6;
 
 pub(crate) fn svg(facts: &Facts<'_>) -> Result<String, ReportError> {
@@ -23,9 +23,9 @@ pub(crate) fn svg(facts: &Facts<'_>) -> Result<String, ReportError> {
     picture("rate", 2 * PANEL_HEIGHT_PX + 14, "Operations per second over time", description, |area| {
         let (above, below) = area.split_vertically(PANEL_HEIGHT_PX);
         let label = |rate: &f64| count(*rate as u64);
-        let by_outcomes = Panel { title: "Completions per second, by outcome", label, is_lowest: false };
+        let by_outcomes = Panel { title: "Completions per second, by outcome", label, is_bottom: false };
         let by_functions =
-            Panel { title: "Successful operations per second, by function", label, is_lowest: true };
+            Panel { title: "Successful operations per second, by function", label, is_bottom: true };
         draw(&above, facts, &by_outcomes, by_outcome(facts))?;
         draw(&below, facts, &by_functions, by_function(facts))
     })
@@ -37,14 +37,14 @@ fn draw(area: &Area<'_>, facts: &Facts<'_>, panel: &Panel, lines: Vec<Line>) -> 
     draw_lines(area, &mut chart, lines, 130)
 }
 
-/// The length of a window in seconds: round, and long enough that a few operations are in most of them.
+/// Returns a round window length in seconds, long enough that most windows contain several operations.
 fn window(facts: &Facts<'_>) -> f64 {
     let duration = seconds_range(facts).end;
     let busy_windows = (facts.operations.len() as f64 / 10.0).clamp(10.0, WINDOWS);
     step(duration, busy_windows)
 }
 
-/// Completions per second of the operations that `wanted` picks, in every window of the run, empty ones included.
+/// Returns the completions per second of the `wanted` operations in every window, including empty windows.
 fn rate(facts: &Facts<'_>, wanted: impl Fn(&labrys_history::Operation) -> bool) -> Vec<(f64, f64)> {
     let window = window(facts);
     let duration = seconds_range(facts).end;
@@ -55,7 +55,7 @@ fn rate(facts: &Facts<'_>, wanted: impl Fn(&labrys_history::Operation) -> bool) 
             *numbers.entry(((seconds(time_ns) / window) as usize).min(windows - 1)).or_default() += 1;
         }
     }
-    // What the end of the run cuts off of a window counts with the one before it.
+    // The last window is stretched or shortened to end with the run.
     let point = |number: usize| {
         let from = number as f64 * window;
         let to = if number + 1 == windows { duration } else { from + window };

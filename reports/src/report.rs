@@ -1,4 +1,5 @@
-//! The report of a run as files: `index.html`, `timeline.svg`, `latency.svg`, `rate.svg`; and, where clocks were observed, `clock.svg`.
+//! Renders and writes the files of a report: `index.html`, `timeline.svg`, `latency.svg`, `rate.svg` and, if clocks were observed,
+//! `clock.svg`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use thiserror::Error;
 use crate::facts::Facts;
 use crate::{Inputs, clock, latency, page, picture, rate};
 
-/// Why a report could not be written.
+/// An error from rendering or writing a report.
 #[derive(Debug, Error)]
 pub enum ReportError {
     /// A file or the directory could not be written.
@@ -17,35 +18,35 @@ pub enum ReportError {
     Write {
         /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The drawing library refused. A bug of ours.
+    /// The plotting library failed, which indicates a bug in Labrys.
     #[error("cannot draw the {plot} plot: {detail}")]
     Plot {
-        /// Which one.
+        /// The name of the plot.
         plot: &'static str,
-        /// What the library said.
+        /// The library's error message.
         detail: String,
     },
 }
 
-/// A report, in memory.
+/// The files of a report, in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rendered {
-    /// The page, with everything in it.
+    /// The self-contained HTML page.
     pub index_html: String,
-    /// The violation, or the beginning of the run, as a picture.
+    /// A static timeline of the first violation, or of the start of the run.
     pub timeline_svg: String,
     /// Latencies over time.
     pub latency_svg: String,
     /// Operations per second over time.
     pub rate_svg: String,
-    /// The nodes' clocks over time, if they were observed.
+    /// The nodes' clock offsets over time, if they were observed.
     pub clock_svg: Option<String>,
 }
 
-/// Draws a report.
+/// Renders a report in memory.
 pub fn render(inputs: &Inputs<'_>) -> Result<Rendered, ReportError> {
     let facts = Facts::of(*inputs);
     let mut rendered = Rendered {
@@ -59,8 +60,11 @@ pub fn render(inputs: &Inputs<'_>) -> Result<Rendered, ReportError> {
     Ok(rendered)
 }
 
-/// Draws a report and writes it into `directory`, which is made if it is missing; files of an earlier report are replaced.
-/// Returns the path of the page.
+/// Renders a report into `directory` and returns the path of the page. Creates the directory if necessary, and replaces the files of an
+/// earlier report.
+///
+/// # Errors
+/// Fails if `directory` is a symbolic link, or a file cannot be written.
 pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportError> {
     let rendered = render(inputs)?;
     let failed = |path: &Path, source| ReportError::Write { path: path.to_owned(), source };
@@ -76,7 +80,7 @@ pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportErr
         let path = directory.join(name);
         let written = match content {
             Some(content) => fs::write(&path, content),
-            // Of an earlier report.
+            // Remove the stale plot of an earlier report.
             None if path.exists() => std::fs::remove_file(&path),
             None => Ok(()),
         };

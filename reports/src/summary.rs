@@ -1,5 +1,5 @@
-//! The verdict as text for a terminal, for people who know Knossos and Porcupine: the verdict, why no operation can
-//! follow, the numbers of operations and faults, and where to look. The text does not depend on the machine or on the time.
+//! Formats a verdict for the terminal: the result, the counterexample, operation and fault counts, and the next command. It assumes a
+//! reader who knows Knossos or Porcupine. The text depends on neither the machine nor the current time.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -18,31 +18,31 @@ use crate::facts::{Facts, OUTCOMES, REASON_LIMIT};
 use crate::surviving;
 use crate::violations::{Violation, faults_before, place};
 
-/// How many steps of a linearization are shown: the last ones.
+/// Number of final linearization steps that are listed.
 const STEPS_SHOWN: usize = 8;
-/// How many candidates of a partition are shown.
+/// Maximum number of candidates listed per partition.
 const CANDIDATES_SHOWN: usize = 12;
-/// How many configurations besides the first are shown.
+/// Maximum number of alternative configurations that are listed.
 const CONFIGURATIONS_SHOWN: usize = 3;
-/// How many partitions are explained; the others are named.
+/// Maximum number of partitions that are explained. The rest are only named.
 const VIOLATIONS_EXPLAINED: usize = 2;
-/// How many anomalies of transactions are explained; the others are counted.
+/// Maximum number of anomalies that are explained. The rest are only counted.
 const ANOMALIES_EXPLAINED: usize = 4;
-/// How many transactions and dependencies of an anomaly are shown.
+/// Maximum number of transactions and dependencies listed per anomaly.
 const TRANSACTIONS_SHOWN: usize = 12;
-/// Longest line of text that came from outside, in characters.
+/// Maximum length of untrusted text, in characters.
 const TEXT_LIMIT: usize = 160;
 
 /// Whether to write terminal colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Colour {
-    /// Escape sequences for a terminal that shows them.
+    /// Use ANSI escape sequences.
     Ansi,
     /// Plain text.
     Never,
 }
 
-/// The summary. `report` is the page of the report, if one was written.
+/// Returns the summary of a run. `report` is the path of the HTML report, if one was written.
 #[must_use]
 pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> String {
     let facts = Facts::of(*inputs);
@@ -61,7 +61,7 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     out
 }
 
-/// The word of a verdict with its sign: `✓ VALID`.
+/// Returns a verdict's symbol and name, e.g. `✓ VALID`.
 #[must_use]
 pub fn word(validity: Validity) -> &'static str {
     match validity {
@@ -104,19 +104,19 @@ impl Paint {
     }
 }
 
-/// Text from outside on one line, not too long.
-fn tame(text: &str) -> String {
+/// Returns untrusted text as one line of bounded length.
+fn one_line(text: &str) -> String {
     shortened(text, TEXT_LIMIT)
 }
 
-// Writing to a String cannot fail: the results of `writeln!` below are dropped for that reason.
+// Writing to a `String` cannot fail, so the results of `writeln!` below are ignored.
 
 fn title(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     let verdict = facts.inputs.verdict;
     let run = facts.inputs.run;
     let mut line = paint.validity(verdict.validity, word(verdict.validity));
     if !run.name.is_empty() {
-        let _ = write!(line, "  {}", paint.bold(&tame(&run.name)));
+        let _ = write!(line, "  {}", paint.bold(&one_line(&run.name)));
     }
     if let Some(seed) = run.seed {
         let _ = write!(line, "  seed {seed}");
@@ -125,7 +125,7 @@ fn title(out: &mut String, facts: &Facts<'_>, paint: Paint) {
 }
 
 fn checks(out: &mut String, facts: &Facts<'_>, paint: Paint) {
-    // That a history has operations is worth a line only where it has none.
+    // The statistics check is only worth a line when it fails.
     let is_shown =
         |check: &&CheckVerdict| check.checker != Statistics::NAME || check.validity != Validity::Valid;
     let checks: Vec<&CheckVerdict> = facts.inputs.verdict.checks.iter().filter(is_shown).collect();
@@ -136,14 +136,14 @@ fn checks(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     let width = checks.iter().map(|check| display_name(&check.checker).chars().count()).max().unwrap_or(0);
     for check in checks {
         let word = format!("{:<9}", word(check.validity));
-        // The first reason stands above already.
+        // The title already states the main reason.
         let reason = if facts.is_main_reason(&check.reason) { "" } else { &check.reason };
         let _ = writeln!(
             out,
             "  {} {:width$}  {}",
             paint.validity(check.validity, &word),
             display_name(&check.checker),
-            tame(reason)
+            one_line(reason)
         );
     }
     trim_line_ends(out);
@@ -157,9 +157,11 @@ fn trim_line_ends(out: &mut String) {
 fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, paint: Paint) {
     let proof = violation.proof;
     let steps = &proof.longest_linearization;
-    let subject =
-        violation.key.as_ref().map_or_else(|| "The history".to_owned(), |key| format!("Key {}", tame(key)));
-    // Of a single one the reason of the verdict has said it.
+    let subject = violation
+        .key
+        .as_ref()
+        .map_or_else(|| "The history".to_owned(), |key| format!("Key {}", one_line(key)));
+    // With a single violation, the title has already named it.
     if facts.violations.len() > 1 {
         let heading = format!("{subject} is not linearizable{}", headline(proof));
         let _ = writeln!(out, "\n{}", paint.bold(&heading));
@@ -170,7 +172,7 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
         let _ = writeln!(out, "  {place}");
     }
     if let Some(minimal) = &proof.minimal {
-        let few = counterexample::alone(minimal);
+        let few = counterexample::caption_subject(minimal);
         let _ = writeln!(out, "  {few} not linearizable (the distances are not to scale):");
         for line in counterexample::diagram(minimal, facts.inputs.history).lines() {
             let _ = writeln!(out, "    {line}");
@@ -184,13 +186,13 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
         Times::Positions => String::new(),
     };
     if steps.is_empty() && proof.state.is_empty() {
-        // Of what came before nothing is known.
-        let _ = writeln!(out, "  The violation is complete{at}, with event {}.", proof.prefix_end);
-        return lacks(out, proof);
+        // The verdict has no linearization of the preceding operations.
+        let _ = writeln!(out, "  The violation occurs{at}, with event {}.", proof.prefix_end);
+        return missing_parts(out, proof);
     }
     let _ = writeln!(
         out,
-        "  The violation is complete{at}, when #{} returns (event {}). {}",
+        "  The violation occurs{at}, when #{} returns (event {}). {}",
         proof.operation,
         proof.prefix_end,
         linearized_before(proof, STEPS_SHOWN)
@@ -202,12 +204,12 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
     }
     let mut table = Table::default();
     for step in shown {
-        let who = who(facts, step.operation);
+        let process = process_and_times(facts, step.operation);
         table.row([
             format!("#{}", step.operation),
-            who,
-            tame(&step.description),
-            format!("⇒ {}", tame(&step.state)),
+            process,
+            one_line(&step.description),
+            format!("⇒ {}", one_line(&step.state)),
         ]);
     }
     table.write(out, "    ");
@@ -219,12 +221,12 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
     );
     let mut table = Table::default();
     for candidate in proof.candidates.iter().take(CANDIDATES_SHOWN) {
-        let closes = if candidate.operation == proof.operation { "  ← cannot be linearized" } else { "" };
+        let marker = if candidate.operation == proof.operation { "  ← cannot be linearized" } else { "" };
         table.row([
             format!("✗ #{}", candidate.operation),
-            who(facts, candidate.operation),
-            tame(&candidate.description),
-            format!("{}{closes}", tame(&candidate.reason)),
+            process_and_times(facts, candidate.operation),
+            one_line(&candidate.description),
+            format!("{}{marker}", one_line(&candidate.reason)),
         ]);
     }
     table.write(out, "    ");
@@ -236,10 +238,10 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
         let _ = writeln!(out, "    the verdict names no operation in flight.");
     }
     configurations(out, proof);
-    lacks(out, proof);
+    missing_parts(out, proof);
 }
 
-/// The other configurations that are left, each in a line; their candidates are in the report.
+/// Lists the alternative configurations, one per line. Only the report shows their candidates.
 fn configurations(out: &mut String, proof: &NonLinearizable) {
     let surviving = &proof.surviving;
     let others = surviving.configurations.get(1..).unwrap_or_default();
@@ -259,7 +261,8 @@ fn configurations(out: &mut String, proof: &NonLinearizable) {
         proof.operation
     );
     for other in others.iter().take(CONFIGURATIONS_SHOWN) {
-        let _ = writeln!(out, "    {}  ({})", tame(&other.state), tame(&surviving::linearized(other)));
+        let _ =
+            writeln!(out, "    {}  ({})", one_line(&other.state), one_line(&surviving::linearized(other)));
     }
     let hidden = number - others.len().min(CONFIGURATIONS_SHOWN) as u64;
     if hidden > 0 {
@@ -267,39 +270,43 @@ fn configurations(out: &mut String, proof: &NonLinearizable) {
     }
 }
 
-fn lacks(out: &mut String, proof: &NonLinearizable) {
+fn missing_parts(out: &mut String, proof: &NonLinearizable) {
     for cut_short in &proof.cut_short {
-        let _ = writeln!(out, "  Missing from this explanation: {}", tame(&surviving::lack(cut_short)));
+        let _ = writeln!(
+            out,
+            "  Missing from this explanation: {}",
+            one_line(&surviving::missing_part(cut_short))
+        );
     }
 }
 
-/// `: #1258 read 4 instead of 1`, if the verdict says it.
+/// Returns the headline as a suffix, e.g. `: #1258 read 4 instead of 1`, or an empty string if there is none.
 pub(crate) fn headline(proof: &NonLinearizable) -> String {
-    if proof.headline.is_empty() { String::new() } else { format!(": {}", tame(&proof.headline)) }
+    if proof.headline.is_empty() { String::new() } else { format!(": {}", one_line(&proof.headline)) }
 }
 
-/// The length of the linearization, with the steps that the verdict leaves out.
+/// Returns the length of the linearization, including the steps that the verdict omits.
 pub(crate) fn length(proof: &NonLinearizable) -> u64 {
     proof.omitted_steps.saturating_add(proof.longest_linearization.len() as u64)
 }
 
-/// The sentence before the last steps of the linearization, of which `shown` are listed.
+/// Returns the sentence that introduces the last `shown` steps of the linearization.
 pub(crate) fn linearized_before(proof: &NonLinearizable, shown: usize) -> String {
     match length(proof) {
         0 => "The longest linearization before it is empty.".to_owned(),
         number => {
-            let end = if number > shown as u64 { ". The last ones:" } else { ":" };
-            format!("Up to then, {} can be linearized{end}", plural(number, "operation"))
+            let end = if number > shown as u64 { ", ending with:" } else { ":" };
+            format!("Before that, {} can be linearized{end}", plural(number, "operation"))
         }
     }
 }
 
-/// The state for the middle of a sentence: `the state is 3`, or what the model's own words say.
+/// Formats a state as a clause: `the state is 3`, or the model's own description, such as `register = 3`.
 pub(crate) fn state(state: &str) -> String {
-    if state.contains(' ') { tame(state) } else { format!("the state is {}", tame(state)) }
+    if state.contains(' ') { one_line(state) } else { format!("the state is {}", one_line(state)) }
 }
 
-fn who(facts: &Facts<'_>, operation: u64) -> String {
+fn process_and_times(facts: &Facts<'_>, operation: u64) -> String {
     let Some(position) = crate::violations::find(&facts.operations, operation) else {
         return "not in this history".to_owned();
     };
@@ -312,7 +319,7 @@ fn who(facts: &Facts<'_>, operation: u64) -> String {
     )
 }
 
-/// Columns that line up. Widths count characters.
+/// A table with aligned columns. Widths are measured in characters.
 #[derive(Default)]
 struct Table(Vec<[String; 4]>);
 
@@ -337,7 +344,7 @@ fn others(out: &mut String, facts: &Facts<'_>) {
         return;
     }
     let keys: Vec<String> =
-        rest.iter().filter_map(|violation| violation.key.as_deref()).take(20).map(tame).collect();
+        rest.iter().filter_map(|violation| violation.key.as_deref()).take(20).map(one_line).collect();
     let more = if rest.len() > keys.len() { " …" } else { "" };
     let _ = writeln!(
         out,
@@ -351,8 +358,7 @@ fn others(out: &mut String, facts: &Facts<'_>) {
     );
 }
 
-/// The anomalies of transactions, the worst first: who did what, and why that is a contradiction.
-/// Those that the level of the check allows are only named.
+/// Explains transactional anomalies, worst first. Anomalies that the isolation level allows are only named.
 fn anomalies(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     let (mut anomalies, mut allowed) = (Vec::new(), BTreeSet::new());
     for check in &facts.inputs.verdict.checks {
@@ -367,7 +373,7 @@ fn anomalies(out: &mut String, facts: &Facts<'_>, paint: Paint) {
         }
     }
     if !allowed.is_empty() {
-        let names = tame(&Vec::from_iter(allowed).join(", "));
+        let names = one_line(&Vec::from_iter(allowed).join(", "));
         let _ =
             writeln!(out, "\n  Anomalies that this isolation level allows: {names}. The report shows them.");
     }
@@ -383,28 +389,28 @@ fn anomalies(out: &mut String, facts: &Facts<'_>, paint: Paint) {
 
 /// `G2-item violates repeatable-read`.
 pub(crate) fn anomaly_title(anomaly: &IsolationAnomaly) -> String {
-    tame(&format!("{} violates {}", anomaly.name, anomaly.violates.join(" and ")))
+    one_line(&format!("{} violates {}", anomaly.name, anomaly.violates.join(" and ")))
 }
 
-/// What the transactions of an anomaly did, and why that is a contradiction.
+/// Lists an anomaly's transactions and the dependencies that form its cycle.
 pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
     for (number, transaction) in (1..).zip(&anomaly.transactions).take(TRANSACTIONS_SHOWN) {
-        let words = shortened(&transaction.description, REASON_LIMIT);
+        let description = shortened(&transaction.description, REASON_LIMIT);
         let operation = transaction.operation;
-        let _ = writeln!(out, "  T{number} = #{operation}  {words}");
+        let _ = writeln!(out, "  T{number} = #{operation}  {description}");
     }
     if anomaly.dependencies.is_empty() {
-        let _ = writeln!(out, "  {}", tame(&anomaly.what));
+        let _ = writeln!(out, "  {}", one_line(&anomaly.what));
     }
     for dependency in anomaly.dependencies.iter().take(TRANSACTIONS_SHOWN) {
-        let _ = writeln!(out, "  {:<8}  {}", display_name(&dependency.kind), tame(&dependency.reason));
+        let _ = writeln!(out, "  {:<8}  {}", display_name(&dependency.kind), one_line(&dependency.reason));
     }
     let hidden = anomaly.transactions.len().saturating_sub(TRANSACTIONS_SHOWN);
     if hidden > 0 {
         let _ = writeln!(out, "  … and {} more, see the report", count(hidden as u64));
     }
     if !anomaly.is_shortest {
-        out.push_str("  There may be a shorter cycle: the search was too long.\n");
+        out.push_str("  A shorter cycle may exist: the search reached its limit.\n");
     }
 }
 
@@ -419,11 +425,11 @@ fn broken(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     }
 }
 
-/// What a checker states, with the first events that it is about.
+/// Formats a checker's message with its first ten events.
 pub(crate) fn statement(what: &str, events: &[u64]) -> String {
     let named: Vec<String> = events.iter().take(10).map(|index| format!("#{index}")).collect();
     let events = if named.is_empty() { String::new() } else { format!("  (events {})", named.join(", ")) };
-    format!("{}{events}", tame(what))
+    format!("{}{events}", one_line(what))
 }
 
 fn exercised(out: &mut String, facts: &Facts<'_>) {
@@ -442,7 +448,7 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
                 Times::Measured
                     .duration(function.latency_us.value_at_quantile(quantile).saturating_mul(1_000))
             });
-            let _ = write!(out, "   median {median}, 99 % below {high}");
+            let _ = write!(out, "   median {median}, p99 {high}");
         }
         out.push('\n');
     }
@@ -459,16 +465,17 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
             let _ = write!(out, ", {missed} had no effect");
         }
         if let Some(coverage) = facts.coverage.get(kind) {
-            let _ = write!(out, "; {}", coverage_in_words(coverage));
+            let _ = write!(out, "; {}", coverage_text(coverage));
         }
         out.push('\n');
     }
-    let left_out = facts.coverage.iter().filter(|(_, coverage)| coverage.not_injected > 0);
-    let left_out: Vec<String> =
-        left_out.map(|(kind, coverage)| format!("{} {}", count(coverage.not_injected), tame(kind))).collect();
-    if !left_out.is_empty() {
-        let why = "the nemesis was busy, --outage-budget was spent, or a trigger did not occur";
-        let _ = writeln!(out, "  not injected: {} ({why})", left_out.join(", "));
+    let not_injected = facts.coverage.iter().filter(|(_, coverage)| coverage.not_injected > 0);
+    let not_injected: Vec<String> = not_injected
+        .map(|(kind, coverage)| format!("{} {}", count(coverage.not_injected), one_line(kind)))
+        .collect();
+    if !not_injected.is_empty() {
+        let why = "the nemesis was busy, --outage-budget was spent, or a trigger never fired";
+        let _ = writeln!(out, "  not injected: {} ({why})", not_injected.join(", "));
     }
     if let Some(recovery_ms) = facts.recovery_ms.filter(|_| !facts.faults.is_empty()) {
         let _ = writeln!(out, "  recovered {} after the last fault was undone", milliseconds(recovery_ms));
@@ -482,7 +489,7 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
 }
 
 /// `active for 12.3 s with 4,000 operations: 31 not ok, 12 slow`.
-fn coverage_in_words(coverage: &KindCoverage) -> String {
+fn coverage_text(coverage: &KindCoverage) -> String {
     format!(
         "active for {} with {}: {} not ok, {} slow",
         milliseconds(coverage.active_ms),

@@ -1,5 +1,4 @@
-//! Words for the configurations that are possible before a completion that cannot be linearized, for the missing parts of an
-//! explanation, and for a linearization.
+//! Formats linearizations, the configurations that survive until a violation, and the parts missing from an explanation.
 
 use std::fmt::Write as _;
 
@@ -9,43 +8,43 @@ use labrys_history::History;
 use crate::describe::{count, plural, sentence, shortened};
 use crate::violations::{find, key_text};
 
-/// Operations of a linearization that are shown, from its beginning and from its end.
+/// Number of operations shown at each end of a linearization.
 const SHOWN: usize = 5;
-/// Partitions whose linearization is shown.
+/// Maximum number of partitions whose linearization is shown.
 const PARTITIONS_SHOWN: usize = 3;
-/// Longest words of an operation, in characters.
+/// Maximum length of an operation's description, in characters.
 const TEXT_LIMIT: usize = 60;
 /// Maximum length of the reason for a missing part, in characters.
 const REASON_LIMIT: usize = 300;
-/// Crashed operations that are named.
+/// Maximum number of crashed operations that are named.
 const NAMED: usize = 8;
 
-/// The operations in flight that a configuration has linearized: `#3, #7 linearized`.
+/// Lists the pending operations that a configuration has linearized: `#3, #7 linearized`.
 pub(crate) fn linearized(configuration: &Configuration) -> String {
     let name = |index: &u64| format!("#{index}");
     let in_flight: Vec<String> = configuration.linearized.iter().map(name).collect();
     let crashed: Vec<String> = configuration.crashed.iter().rev().take(NAMED).rev().map(name).collect();
     let more =
         configuration.omitted_crashed.saturating_add((configuration.crashed.len() - crashed.len()) as u64);
-    let mut words = if in_flight.is_empty() {
-        "no operation in flight linearized".to_owned()
+    let mut description = if in_flight.is_empty() {
+        "no pending operation linearized".to_owned()
     } else {
         format!("{} linearized", in_flight.join(", "))
     };
     if !crashed.is_empty() {
         let more = if more > 0 { format!(" and {} more", count(more)) } else { String::new() };
-        let _ = write!(words, ", crashed {}{more} taking effect", crashed.join(", "));
+        let _ = write!(description, ", crashed {}{more} taking effect", crashed.join(", "));
     }
-    words
+    description
 }
 
-/// Whether the search for configurations was complete.
+/// States whether the search for configurations was exhaustive.
 pub(crate) fn extent(surviving: &Surviving) -> &'static str {
     if surviving.is_all { "complete search" } else { "incomplete search" }
 }
 
-/// A part that is missing from an explanation: `the minimal counterexample (the time limit of 1s ran out)`.
-pub(crate) fn lack(cut_short: &CutShort) -> String {
+/// Describes a part that is missing from an explanation: `the minimal counterexample (the time limit of 1s ran out)`.
+pub(crate) fn missing_part(cut_short: &CutShort) -> String {
     let what = match cut_short.part {
         ExplanationPart::ShortestPrefix => "the shortest prefix that is not linearizable",
         ExplanationPart::LongestLinearization => "the longest linearization before the violation",
@@ -55,14 +54,14 @@ pub(crate) fn lack(cut_short: &CutShort) -> String {
     format!("{what} ({})", shortened(&cut_short.reason, REASON_LIMIT))
 }
 
-/// The linearizations of a verdict, each in a few lines: its first operations and its last. Empty if there is none.
+/// Formats the first and last operations of each linearization in a verdict. Returns an empty string if there is none.
 #[must_use]
 pub fn linearizations(verdict: &Verdict, history: &History) -> String {
     let operations = history.operations();
-    let words = |index: &u64| {
+    let description = |index: &u64| {
         let operation = find(&operations, *index).map(|position| &operations[position]);
-        let words = operation.map_or_else(|| "?".to_owned(), sentence);
-        format!("    #{index} {}\n", shortened(&words, TEXT_LIMIT))
+        let description = operation.map_or_else(|| "?".to_owned(), sentence);
+        format!("    #{index} {}\n", shortened(&description, TEXT_LIMIT))
     };
     let partitions = verdict.checks.iter().flat_map(|check| &check.partitions);
     let linearizations: Vec<_> = partitions
@@ -75,11 +74,11 @@ pub fn linearizations(verdict: &Verdict, history: &History) -> String {
         let _ = writeln!(text, "  a linearization {}with {length}:", of_key.unwrap_or_default());
         let (first, last) =
             (order.len().min(SHOWN), order.len().saturating_sub(SHOWN).max(SHOWN.min(order.len())));
-        order[..first].iter().for_each(|index| text.push_str(&words(index)));
+        order[..first].iter().for_each(|index| text.push_str(&description(index)));
         if last > first {
             let _ = writeln!(text, "    … {} more", count((last - first) as u64));
         }
-        order[last..].iter().for_each(|index| text.push_str(&words(index)));
+        order[last..].iter().for_each(|index| text.push_str(&description(index)));
     }
     let more = linearizations.len().saturating_sub(PARTITIONS_SHOWN);
     if more > 0 {
@@ -96,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_linearization_is_shown_by_its_ends() {
+    fn a_long_linearization_shows_only_its_first_and_last_steps() {
         let events = (0..40).map(|index| {
             let kind = if index % 2 == 0 { EventKind::Invoke } else { EventKind::Ok };
             Event::new(index, index, Process::Client(0), kind, "write", Value::Int(index as i64 / 2))
@@ -115,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_is_described_by_what_is_linearized() {
+    fn a_configuration_lists_its_linearized_operations() {
         let mut configuration = Configuration {
             state: "register = 1".to_owned(),
             linearized: Vec::new(),
@@ -123,7 +122,7 @@ mod tests {
             omitted_crashed: 0,
             candidates: Vec::new(),
         };
-        assert_eq!(linearized(&configuration), "no operation in flight linearized");
+        assert_eq!(linearized(&configuration), "no pending operation linearized");
         (configuration.linearized, configuration.crashed) = (vec![3, 7], (10..20).collect());
         assert_eq!(
             linearized(&configuration),

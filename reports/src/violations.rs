@@ -1,4 +1,4 @@
-//! What the evidence of a verdict points at in the history: it is only looked up here, not checked.
+//! Locates a verdict's evidence in the history. The evidence is not verified here.
 
 use labrys_checker::verdict::{Evidence, NonLinearizable, PartitionVerdict, Validity, Verdict};
 use labrys_history::{Completion, EventKind, History, Operation, Value};
@@ -8,37 +8,37 @@ use crate::Inputs;
 use crate::describe::{display_key, sentence, shortened};
 use crate::faults::Fault;
 
-/// How many of the last steps of a linearization set the beginning of the window that is shown.
+/// Number of final linearization steps that the initial time window includes.
 const STEPS_IN_WINDOW: usize = 6;
 
-/// How many faults before a violation are named.
+/// Maximum number of faults that are named before a violation.
 const FAULTS_NAMED: usize = 5;
-/// Longest words of an operation or a fault in a sentence, in characters.
-const WORDS_LIMIT: usize = 60;
+/// Maximum length of an operation's or fault's description, in characters.
+const DESCRIPTION_LIMIT: usize = 60;
 
-/// A partition that cannot be linearized, with its place in the history.
+/// A non-linearizable partition and its location in the history.
 #[derive(Clone, Debug)]
 pub(crate) struct Violation<'a> {
     /// The checker that found it.
     pub checker: &'a str,
     pub partition: &'a PartitionVerdict,
     pub proof: &'a NonLinearizable,
-    /// The position of its operation among all operations; `None` if the history does not have it.
+    /// Position of the offending operation among all operations; `None` if the history lacks it.
     pub operation: Option<usize>,
     /// The key as text, if the partition has one.
     pub key: Option<String>,
-    /// When the prefix ended that cannot be linearized.
+    /// End time of the non-linearizable prefix.
     pub prefix_end_ns: u64,
-    /// What to look at: from the operations that matter to a little after the end of the prefix.
+    /// Time window to display: from the relevant operations to shortly after the prefix.
     pub window_ns: (u64, u64),
 }
 
-/// The position of the operation that was invoked by event `index`.
+/// Returns the position of the operation that event `index` invoked.
 pub(crate) fn find(operations: &[Operation], index: u64) -> Option<usize> {
     operations.binary_search_by_key(&index, |operation| operation.invoke_index()).ok()
 }
 
-/// The event that `evidence` is about, for people who look it up.
+/// Returns the event at which a reader should start looking for `evidence`.
 pub(crate) fn event_of(evidence: &Evidence) -> Option<u64> {
     match evidence {
         Evidence::NonLinearizable(proof) => Some(proof.operation),
@@ -47,8 +47,8 @@ pub(crate) fn event_of(evidence: &Evidence) -> Option<u64> {
     }
 }
 
-/// What the number of an event means: `#6 is in lines 7 and 9 of history.jsonl.` The second one has the result, if the event is an invocation. `None` if
-/// the lines of the file are not the events.
+/// Locates an event, and its completion if it has one, in the history file: `#6 is in lines 7 and 9 of history.jsonl.` Returns `None` if
+/// the file's lines do not correspond to events.
 pub(crate) fn place(event: u64, inputs: &Inputs<'_>) -> Option<String> {
     let file = Some(&inputs.run.history).filter(|file| !file.is_empty())?;
     let invocation = inputs.history.event(event).filter(|event| event.kind == EventKind::Invoke);
@@ -64,40 +64,40 @@ pub(crate) fn place(event: u64, inputs: &Inputs<'_>) -> Option<String> {
     Some(format!("#{event} is in {lines} of {}.", text::line(file)))
 }
 
-/// The faults that were active between the last operation that agrees with the others and the wrong one:
-/// `Faults between #12 (read → 4) and #31 (read → nil): pause n1, kill n1.` `None` if there were none.
+/// Names the faults that were active between the last consistent operation and the offending one, or returns `None` if there were none:
+/// `Faults between #12 (read → 4) and #31 (read → nil): pause n1, kill n1.`
 pub(crate) fn faults_before(
     proof: &NonLinearizable,
     operations: &[Operation],
     faults: &[Fault],
 ) -> Option<String> {
-    let wrong = &operations[find(operations, proof.operation)?];
+    let offending = &operations[find(operations, proof.operation)?];
     let steps = proof.longest_linearization.iter();
     let ended_before = steps.filter_map(|step| {
         let operation = &operations[find(operations, step.operation)?];
-        // A failed one, e.g. a `cas` of another value, agrees with too much.
+        // A failed operation, such as a `cas` that did not match, is consistent with too many states to serve as the anchor.
         let Completion::Ok { time_ns, .. } = operation.completion() else { return None };
-        (time_ns <= wrong.invoke_time_ns()).then_some((time_ns, operation))
+        (time_ns <= offending.invoke_time_ns()).then_some((time_ns, operation))
     });
     let (since_ns, last) = ended_before.max_by_key(|(time_ns, _)| *time_ns)?;
     let was_active = |fault: &&Fault| {
         fault.took_effect != Some(false)
-            && fault.apply_ns <= wrong.invoke_time_ns()
+            && fault.apply_ns <= offending.invoke_time_ns()
             && fault.end_ns(u64::MAX) >= since_ns
     };
-    let words = |text: &str| shortened(text, WORDS_LIMIT);
-    let active: Vec<String> = faults.iter().filter(was_active).map(|fault| words(&fault.what)).collect();
+    let describe = |text: &str| shortened(text, DESCRIPTION_LIMIT);
+    let active: Vec<String> = faults.iter().filter(was_active).map(|fault| describe(&fault.what)).collect();
     let hidden = active.len().saturating_sub(FAULTS_NAMED);
     let more = if hidden > 0 { format!(" and {hidden} more") } else { String::new() };
     let call =
-        |operation: &Operation| format!("#{} ({})", operation.invoke_index(), words(&sentence(operation)));
+        |operation: &Operation| format!("#{} ({})", operation.invoke_index(), describe(&sentence(operation)));
     (!active.is_empty()).then(|| {
         let named = active[..active.len() - hidden].join(", ");
-        format!("Faults between {} and {}: {named}{more}.", call(last), call(wrong))
+        format!("Faults between {} and {}: {named}{more}.", call(last), call(offending))
     })
 }
 
-/// The text of a partition's key, the same as that of the operations' key. What no history can hold is shown as it is.
+/// Formats a partition's key exactly like the key of its operations. A key that is not a valid history value is shown as JSON.
 pub(crate) fn key_text(key: &serde_json::Value) -> Option<String> {
     match serde_json::from_value::<Value>(key.clone()) {
         Ok(Value::Nil) => None,
@@ -106,7 +106,7 @@ pub(crate) fn key_text(key: &serde_json::Value) -> Option<String> {
     }
 }
 
-/// All partitions with a proof that they cannot be linearized, in the order of the verdict.
+/// Returns all non-linearizable partitions, in the order of the verdict.
 pub(crate) fn violations<'a>(
     verdict: &'a Verdict,
     history: &History,
@@ -149,8 +149,8 @@ fn violation<'a>(
     Violation { checker, partition, proof, operation, key, prefix_end_ns, window_ns }
 }
 
-/// From the last steps of the linearization and the operation that cannot follow them, to a little after the prefix.
-/// Candidates that have been open for long (`info`) do not widen it: their bars come in from the left.
+/// Returns the window from the last linearization steps to shortly after the prefix. Long-open (`info`) operations do not widen it; their
+/// bars enter from the left.
 fn window(proof: &NonLinearizable, operations: &[Operation], prefix_end_ns: u64) -> (u64, u64) {
     let last_steps =
         proof.longest_linearization.iter().rev().take(STEPS_IN_WINDOW).map(|step| step.operation);

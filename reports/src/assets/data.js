@@ -1,14 +1,13 @@
-// The embedded columns (src/columns.rs is the other side of this interface) as typed arrays, and the questions that the
-// timeline asks of them: what is visible in a lane, what lies under the pointer, what matches a search.
+// Decodes the embedded columns (see src/columns.rs) into typed arrays, and answers the timeline's queries: filtering, lookup and search.
 "use strict";
 const Labrys = {};
 
 (() => {
   const OUTCOMES = ["ok", "fail", "info"];
-  // Whether times are nanoseconds; otherwise the history has none, and positions of events stand for them.
+  // Whether times are nanoseconds. If not, the history has no times and event positions stand in for them.
   let measured = true;
 
-  // Times are nanoseconds since the start of the run; doubles hold those of a hundred days exactly.
+  // Times are nanoseconds since the start of the run. A double represents them exactly for a hundred days.
   function decode(text) {
     const raw = JSON.parse(text);
     measured = raw.measured;
@@ -57,7 +56,7 @@ const Labrys = {};
     };
   }
 
-  // The first position in `list` (positions of operations, by start) whose operation starts at `time` or later.
+  // Returns the first position in `list` (operations sorted by start) whose operation starts at or after `time`.
   function lowerBound(list, start, time, from = 0) {
     let low = from;
     let high = list.length;
@@ -69,8 +68,9 @@ const Labrys = {};
     return low;
   }
 
-  // What passes the filter, by lane, and the lanes to show: all, or with a key those that have an operation on it. `rare` repeats what must not be lost among thousands of bars a pixel wide: all that
-  // did not end ok. Operations that stay open behind their client's giving up are not "in" a lane after it.
+  // Returns the operations that pass the filter, by lane, and the lanes to show: all of them, or only those that use the selected key.
+  // `rare` repeats the operations that did not end ok, so that they stay visible among thousands of one-pixel bars. An open operation stops
+  // occupying its lane when its client gives up.
   function select(data, filter) {
     const all = data.lanes.map(() => []);
     const rare = data.lanes.map(() => []);
@@ -93,7 +93,7 @@ const Labrys = {};
     );
   }
 
-  // How many operations were invoked in each of `buckets` equal parts of the run, by outcome.
+  // Counts invocations by outcome in each of `buckets` equal parts of the run.
   function density(data, selection, buckets) {
     const result = [new Uint32Array(buckets), new Uint32Array(buckets), new Uint32Array(buckets)];
     for (const list of selection.all) {
@@ -105,7 +105,7 @@ const Labrys = {};
     return result;
   }
 
-  // The operation with that event index, as its invocation or its completion; -1 if there is none.
+  // Returns the operation whose invocation or completion has this event index, or -1.
   function byIndex(data, index) {
     let low = 0;
     let high = data.count;
@@ -121,8 +121,8 @@ const Labrys = {};
     return -1;
   }
 
-  // Positions that match what was typed: `#12` or `12` an event, anything else (or nothing found) a part of a label,
-  // result or error. At most `limit`.
+  // Returns at most `limit` matching operations. `#12` or `12` matches an event index. Any other query, or an index that does not exist,
+  // matches a substring of the label, argument, result or error.
   function search(data, selection, query, limit) {
     const number = /^#?(\d+)$/.exec(query.trim());
     if (number) {
@@ -142,30 +142,29 @@ const Labrys = {};
     return found.slice(0, limit);
   }
 
-  // Why operations are in evidence: for each of them its role in a violation, the words for it and, in a
-  // linearization, its position from 1.
+  // Maps each operation involved in a violation to its role, a description and, for a linearization step, its 1-based position.
   function evidence(violation) {
     const roles = new Map();
     if (!violation) return roles;
     violation.steps.forEach(([operation, state], position) => {
       const order = violation.omitted + position + 1;
-      roles.set(operation, { role: "step", order, words: `position ${order} in the linearization; state after it: ${state}` });
+      roles.set(operation, { role: "step", order, caption: `position ${order} in the linearization; resulting state: ${state}` });
     });
     for (const [operation, reason] of violation.candidates) {
-      roles.set(operation, { role: "candidate", words: `in flight: ${reason}`, reason });
+      roles.set(operation, { role: "candidate", caption: `in flight: ${reason}`, reason });
     }
     const last = roles.get(violation.operation);
     const reason = last && last.reason ? `: ${last.reason}` : "";
     roles.set(violation.operation, {
       role: "unplaceable",
-      words: `cannot be linearized${reason}`,
+      caption: `cannot be linearized${reason}`,
       reason: last ? last.reason : "",
     });
     roles.delete(-1);
     return roles;
   }
 
-  // As the tables write it (src/describe.rs): microseconds, cut off.
+  // Formats a time like src/describe.rs does, truncated to microseconds.
   function time(ns) {
     if (!measured) return String(Math.round(ns));
     return `${(Math.floor(ns / 1e3) / 1e6).toFixed(6)} s`;
@@ -178,7 +177,7 @@ const Labrys = {};
     return `${amount.toFixed(unit === 1 || amount >= 100 ? 0 : amount >= 10 ? 1 : 2)} ${name}`;
   }
 
-  // The details of an operation as pairs of name and text.
+  // Returns an operation's details as [name, text] pairs.
   function details(data, i, roles) {
     const text = (reference) => data.strings[reference];
     const rows = [["operation", `#${data.index[i]}  ${text(data.label[i])}`]];
@@ -191,13 +190,13 @@ const Labrys = {};
     if (data.error[i]) rows.push(["error", text(data.error[i])]);
     rows.push(["invoked", time(data.start[i])]);
     if (data.end[i] < Infinity) {
-      rows.push([data.outcome[i] === 2 ? "given up" : "completed", `${time(data.end[i])}, event #${data.index[i] + data.completion[i]}`]);
+      rows.push([data.outcome[i] === 2 ? "client gave up" : "completed", `${time(data.end[i])}, event #${data.index[i] + data.completion[i]}`]);
       rows.push(["duration", duration(data.end[i] - data.start[i])]);
     } else {
       rows.push(["completed", "never in this history"]);
     }
     const role = roles.get(i);
-    if (role) rows.push(["evidence", role.words]);
+    if (role) rows.push(["evidence", role.caption]);
     for (const broken of data.broken) {
       if (broken.operations.includes(i)) rows.push(["evidence", broken.what]);
     }

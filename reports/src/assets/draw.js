@@ -1,8 +1,7 @@
-// Drawing the timeline on its canvas. Pure in the sense that it changes nothing but pixels; what to draw is in the `view`
-// that it is given.
+// Draws the timeline on its canvas. It only reads the `view` that it is given.
 //
-// Cost of a frame: for every lane, the operations in sight, but never more than two per pixel. Where operations are
-// narrower than a pixel, the next one to be drawn is found by binary search.
+// A frame draws each lane's visible operations, but at most two per pixel. Where operations are narrower than a pixel, binary search finds
+// the next one to draw.
 "use strict";
 
 (() => {
@@ -13,7 +12,7 @@
   const SMALL_FONT = FONT.replace("12px", "10px");
   const FLAG = "not linearizable from here on";
 
-  // The colours of the style sheet, so that there is one place for them.
+  // Reads the palette from the style sheet, its single source.
   function colours() {
     const style = getComputedStyle(document.documentElement);
     const of = (name) => style.getPropertyValue(`--${name}`).trim();
@@ -23,7 +22,7 @@
     return result;
   }
 
-  // Which row each fault has: a row per kind, more where faults of a kind overlap. And the leaders' row, if there are any.
+  // Returns the header rows: one for leaders, if any, and one per fault kind, plus more where faults of a kind overlap.
   function headerRows(data) {
     const rows = [];
     if (data.leaders.length > 0) rows.push({ name: "leader", leaders: true });
@@ -49,7 +48,7 @@
     return lanes <= 12 ? 36 : lanes <= 20 ? 28 : lanes <= 60 ? 18 : 12;
   }
 
-  // Heights in pixels, and the row of each lane that is shown (-1 for the others).
+  // Returns heights in pixels, and the row of each lane (-1 if it is hidden).
   function layout(data, lanes) {
     const rows = headerRows(data);
     const header = AXIS + rows.length * HEADER_ROW + 6;
@@ -71,7 +70,7 @@
       this.restyle();
     }
 
-    // Says which lanes are shown.
+    // Sets the visible lanes.
     arrange(lanes) {
       this.layout = layout(this.data, lanes);
     }
@@ -121,7 +120,7 @@
       return this.layout.header + this.layout.rowOf[lane] * this.layout.lane - view.scroll;
     }
 
-    // What lies under a point: an operation, a fault, a leader, or nothing. Bars a pixel wide may be hit 4 pixels off.
+    // Returns the operation, fault or leader under a point, or null. The tolerance is 4 pixels, so that thin bars can be hit.
     hit(view, x, y) {
       const { header, lane, rows } = this.layout;
       if (x < GUTTER) return null;
@@ -149,7 +148,7 @@
       const after = Labrys.lowerBound(list, start, time + slack);
       for (let at = after - 1; at >= 0 && at >= after - 40; at--) {
         const i = list[at];
-        // The tail of an open operation belongs to it until another one starts.
+        // An open operation's tail extends until the next operation starts.
         if (end[i] + slack >= time || (outcome[i] === 2 && at === after - 1)) return i;
       }
       return -1;
@@ -180,7 +179,7 @@
       this.context.restore();
     }
 
-    // Every other lane on a slightly different ground, and the lanes' names.
+    // Draws alternating lane backgrounds and the lane labels.
     bands(view) {
       const { context, colours, data, layout: plan } = this;
       this.clip(0, plan.header, this.width, this.height, () => {
@@ -202,12 +201,12 @@
       for (let row = first; row <= last; row++) yield this.layout.lanes[row];
     }
 
-    text(words, x, y, colour, align = "left", font = FONT, limit = undefined) {
+    text(caption, x, y, colour, align = "left", font = FONT, limit = undefined) {
       const { context } = this;
       context.font = font;
       context.fillStyle = colour;
       context.textAlign = align;
-      context.fillText(words, x, y, limit);
+      context.fillText(caption, x, y, limit);
     }
 
     axis(view) {
@@ -227,7 +226,7 @@
       this.text("process", GUTTER - 8, AXIS / 2, colours.soft, "right");
     }
 
-    // Faults as a light ground behind the lanes.
+    // Shades faults behind the lanes.
     shades(view) {
       const { context, colours } = this;
       context.globalAlpha = 0.1;
@@ -240,7 +239,7 @@
       context.globalAlpha = 1;
     }
 
-    // The part of an interval that is in sight, in pixels; width 0 if none is.
+    // Returns [x, width] of the visible part of an interval. The width is 0 if none of it is visible.
     span(view, from, to) {
       if (to < view.from || from > view.to) return [0, 0];
       const left = Math.max(GUTTER - 4, this.x(view, from));
@@ -271,10 +270,10 @@
       context.fillStyle = colour;
       context.globalAlpha = missed ? 0.25 : 0.45;
       context.fillRect(x, y + 2, width, HEADER_ROW - 4);
-      const [forceX, forceWidth] = this.span(view, fault.times[1], fault.times[2]);
-      if (!missed && forceWidth > 0) {
+      const [activeX, activeWidth] = this.span(view, fault.times[1], fault.times[2]);
+      if (!missed && activeWidth > 0) {
         context.globalAlpha = 1;
-        context.fillRect(forceX, y + 2, forceWidth, HEADER_ROW - 4);
+        context.fillRect(activeX, y + 2, activeWidth, HEADER_ROW - 4);
       }
       context.globalAlpha = 1;
       if (missed) {
@@ -283,16 +282,16 @@
         context.strokeRect(x + 0.5, y + 2.5, width - 1, HEADER_ROW - 5);
         context.setLineDash([]);
       }
-      const words = missed ? `${fault.what} (no effect)` : fault.what;
+      const caption = missed ? `${fault.what} (no effect)` : fault.what;
       const left = Math.max(x, GUTTER) + 5;
-      this.text(this.fitted(words, x + width - left - 4), left, y + HEADER_ROW / 2 + 0.5, missed ? colours.ink : "#fff");
+      this.text(this.fitted(caption, x + width - left - 4), left, y + HEADER_ROW / 2 + 0.5, missed ? colours.ink : "#fff");
     }
 
-    // As much of the words as has room, or nothing where that would say nothing.
-    fitted(words, room) {
-      if (this.textWidth(words) <= room) return words;
-      const letters = Math.floor((room / this.textWidth(words)) * words.length) - 1;
-      return letters < 4 ? "" : `${words.slice(0, letters)}…`;
+    // Truncates text to `room` pixels. Returns "" if too little would remain to be useful.
+    fitted(caption, room) {
+      if (this.textWidth(caption) <= room) return caption;
+      const length = Math.floor((room / this.textWidth(caption)) * caption.length) - 1;
+      return length < 4 ? "" : `${caption.slice(0, length)}…`;
     }
 
     leaders(view, y) {
@@ -304,21 +303,21 @@
         const left = Math.max(x, GUTTER);
         context.fillStyle = colours.ink;
         context.fillRect(Math.round(x), y + 2, 2, HEADER_ROW - 4);
-        // Only what fits before the mark of the next leader; the tooltip has it all.
+        // Omit a label that would overlap the next leader. The tooltip still shows it.
         const room = number + 1 < data.leaders.length ? this.x(view, next) - left - 8 : Infinity;
         const labels = term === null ? [node] : [`${node} · term ${term}`, node];
-        const words = labels.find((label) => this.textWidth(label) <= room);
-        if (words) this.text(words, left + 6, y + HEADER_ROW / 2, colours.ink);
+        const caption = labels.find((label) => this.textWidth(label) <= room);
+        if (caption) this.text(caption, left + 6, y + HEADER_ROW / 2, colours.ink);
       });
     }
 
-    textWidth(words) {
-      let width = this.widths.get(words);
+    textWidth(caption) {
+      let width = this.widths.get(caption);
       if (width === undefined) {
         this.context.font = FONT;
-        width = this.context.measureText(words).width;
+        width = this.context.measureText(caption).width;
         if (this.widths.size > 20000) this.widths.clear();
-        this.widths.set(words, width);
+        this.widths.set(caption, width);
       }
       return width;
     }
@@ -334,8 +333,8 @@
       this.clip(GUTTER, this.layout.header, this.width - GUTTER, this.height, () => this.highlights(view));
     }
 
-    // One pass over a lane. The bars of the second pass, of what did not end ok, were drawn by the first where they are
-    // wide; where they are narrow the first may have skipped them.
+    // Draws one pass over a lane. The second pass (`onlyNarrow`) draws the narrow fail and info bars, which the first pass may have
+    // skipped.
     lane(view, list, top, onlyNarrow) {
       const { start, end } = this.data;
       const perPixel = (view.to - view.from) / (this.width - GUTTER);
@@ -354,7 +353,7 @@
         } else {
           this.bar(view, i, top, next);
           const after = Labrys.lowerBound(list, start, start[i] + perPixel, at + 1);
-          // Operations of a lane follow each other: of those skipped only the last can be wide.
+          // A lane's operations are sequential, so only the last skipped one can be wide.
           const last = list[after - 1];
           at = after - 1 > at && (end[last] - start[last]) / perPixel >= 2 ? after - 1 : after;
         }
@@ -385,8 +384,8 @@
       context.globalAlpha = 1;
     }
 
-    // A bar too narrow for a pattern: full, lower half or upper half of the lane say ok, fail or info. Those that touch
-    // and look the same become one rectangle, or a frame would be tens of thousands of them.
+    // Draws a bar too narrow for a pattern: full height for ok, the lower half for fail, the upper half for info. Adjacent bars of the same
+    // style are merged, or a frame would need tens of thousands of rectangles.
     sliver(outcome, dim, left, width, y, height) {
       const run = this.run;
       if (run && run.outcome === outcome && run.dim === dim && run.y === y && left <= run.right && left >= run.left) {
@@ -408,7 +407,7 @@
       context.globalAlpha = 1;
     }
 
-    // The bar within its lane: where there is room, numbers stand above it.
+    // Returns the bar's offset within its lane. Tall lanes leave room for numbers above it.
     barTop() {
       const { lane } = this.layout;
       return lane >= 36 ? 12 : lane >= 28 ? 10 : lane >= 18 ? 2 : 1;
@@ -418,7 +417,7 @@
       return this.layout.lane - this.barTop() - (this.layout.lane >= 28 ? 4 : 2);
     }
 
-    // An open operation fades to the right until the next of its lane begins.
+    // Returns where an open operation's fading tail ends, at the latest where the lane's next operation starts.
     tailEnd(view, i, next) {
       const end = this.x(view, Math.min(this.data.end[i], this.data.duration));
       const limit = next === Infinity ? this.width + 6 : this.x(view, next) - 2;
@@ -459,11 +458,11 @@
       context.stroke();
     }
 
-    label(words, left, y, width, height) {
+    label(caption, left, y, width, height) {
       if (height < 12 || width < 14) return;
       const inside = Math.max(left, GUTTER);
       const font = height < 14 ? SMALL_FONT : FONT;
-      if (this.textWidth(words) + 9 > left + width - inside) return;
+      if (this.textWidth(caption) + 9 > left + width - inside) return;
       const { context, colours } = this;
       context.font = font;
       context.lineJoin = "round";
@@ -472,14 +471,14 @@
       const alpha = context.globalAlpha;
       context.globalAlpha = alpha * 0.55;
       context.textAlign = "left";
-      context.strokeText(words, inside + 5, y + height / 2 + 0.5);
+      context.strokeText(caption, inside + 5, y + height / 2 + 0.5);
       context.globalAlpha = Math.min(1, alpha * 1.3);
-      this.text(words, inside + 5, y + height / 2 + 0.5, colours.ink, "left", font);
+      this.text(caption, inside + 5, y + height / 2 + 0.5, colours.ink, "left", font);
       context.globalAlpha = alpha;
       context.lineWidth = 1;
     }
 
-    // The operations in evidence, those that a search found, and the selected one: over everything else.
+    // Highlights the violation's operations, search matches and the selection, on top of everything else.
     highlights(view) {
       const { colours } = this;
       this.tails(view);
@@ -490,7 +489,7 @@
       for (const [i, { role }] of view.roles) {
         if (role === "candidate") {
           this.frame(view, i, colours.candidate, 2, [5, 3]);
-          // Of those that began before the window, `tails` has said the name.
+          // `tails` has already labelled open operations that began before the window.
           if (this.data.start[i] >= view.from || this.data.outcome[i] !== 2) this.badge(view, i, `#${this.data.index[i]}`, colours.candidate);
         }
       }
@@ -506,8 +505,8 @@
       if (view.selected >= 0) this.frame(view, view.selected, colours.select, 3, []);
     }
 
-    // An operation in evidence whose outcome is unknown may take effect long after its client gave up: a dashed line at
-    // the foot of its lane from there to the end of the prefix, named at the left edge if it began before.
+    // An operation with an unknown outcome may take effect long after its client gave up. For those involved in the violation, draws a
+    // dashed line from that point to the end of the prefix, labelled at the left edge if the operation began earlier.
     tails(view) {
       const { data, context, colours } = this;
       const names = new Map();
@@ -530,13 +529,13 @@
       }
       if (this.layout.lane < 28) return;
       for (const [lane, numbers] of names) {
-        const words = `◂ ${numbers.join(" ")}`;
-        this.taken.set(lane, GUTTER + 3 + this.textWidth(words));
-        this.text(words, GUTTER + 3, this.laneTop(view, lane) + 6, colours.candidate, "left", SMALL_FONT);
+        const caption = `◂ ${numbers.join(" ")}`;
+        this.taken.set(lane, GUTTER + 3 + this.textWidth(caption));
+        this.text(caption, GUTTER + 3, this.laneTop(view, lane) + 6, colours.candidate, "left", SMALL_FONT);
       }
     }
 
-    // A frame around an operation that passes the filter and is in sight.
+    // Outlines an operation, if it passes the filter and is visible.
     frame(view, i, colour, thickness, dash) {
       const { data, context } = this;
       if (!Labrys.passes(data, view.filter, i)) return;
@@ -553,7 +552,7 @@
       context.lineWidth = 1;
     }
 
-    badge(view, i, words, colour, always = false) {
+    badge(view, i, caption, colour, always = false) {
       const { data } = this;
       if (!Labrys.passes(data, view.filter, i) || this.layout.lane < 28) return;
       const until = data.outcome[i] === 2 ? Math.min(data.end[i], data.duration) : data.end[i];
@@ -561,10 +560,11 @@
       if (width <= 0 || (width < 12 && !always)) return;
       const left = Math.max(x, GUTTER) + 1;
       if (!always && left < (this.taken.get(data.lane[i]) || 0)) return;
-      this.text(words, left, this.laneTop(view, data.lane[i]) + 6, colour, "left", always ? `bold ${SMALL_FONT}` : SMALL_FONT);
+      this.text(caption, left, this.laneTop(view, data.lane[i]) + 6, colour, "left", always ? `bold ${SMALL_FONT}` : SMALL_FONT);
     }
 
-    // Vertical lines: the end of a prefix, the events of broken invariants, the ends of what is under the pointer.
+    // Draws vertical lines at the end of the prefix, at the events of violated invariants, and at both ends of the hovered or selected
+    // operation.
     marks(view) {
       const { context, colours, data } = this;
       const line = (time, colour, dash) => {
@@ -590,7 +590,7 @@
       }
     }
 
-    // Where the flag at the end of the violation stands on the axis, which has no times there; width 0 if it is out of sight.
+    // Returns the extent of the violation's flag on the axis, where tick labels are omitted. It is empty if the flag is not visible.
     flagSpan(view) {
       const { violation } = view;
       if (!violation || violation.end < view.from || violation.end > view.to) return { left: 0, right: 0 };
@@ -609,14 +609,14 @@
     }
   }
 
-  // The smallest of 1, 2, 5 times a power of ten of which `wanted` or fewer fit into `length`.
+  // Returns the smallest step of 1, 2 or 5 times a power of ten that yields at most `wanted` ticks in `length`.
   function roundStep(length, wanted) {
     const raw = Math.max(1, length / Math.max(1, wanted));
     const power = 10 ** Math.floor(Math.log10(raw));
     return [1, 2, 5, 10].map((factor) => factor * power).find((step) => step >= raw);
   }
 
-  // `#rrggbb` without its opacity.
+  // Returns the fully transparent variant of a `#rrggbb` colour.
   function transparent(colour) {
     return /^#[0-9a-f]{6}$/i.test(colour) ? `${colour}00` : "transparent";
   }

@@ -1,10 +1,10 @@
-// Drawing the strip below the timeline: the whole run, by density, with the part that the timeline shows.
+// Draws the overview strip below the timeline.
 "use strict";
 
 (() => {
   const { GUTTER, Painter } = Labrys;
 
-  // The whole run on one strip: operations per pixel, faults, violations, and the part that the timeline shows.
+  // Shows the whole run: operation density, faults, violations, and the timeline's current window.
   class Overview {
     constructor(canvas, data) {
       this.painter = new Painter(canvas, data);

@@ -1,8 +1,8 @@
-// The interactive timeline: its state, its controls, and what pointer, keyboard and address do to it.
+// The interactive timeline: state, controls, and handling of the pointer, the keyboard and the URL fragment.
 //
-// What a test reads: `data-timeline` on the body becomes "ready" (or "failed"), `data-errors` counts script errors,
-// `data-operations` those of the history, `data-selected-operations` those that pass the filter, `data-drawn` the bars
-// of the last frame.
+// Tests read these attributes of the body: `data-timeline` becomes "ready" or "failed", `data-errors` counts script errors,
+// `data-operations` counts all operations, `data-selected-operations` those that pass the filter, and `data-drawn` the bars of the last
+// frame.
 "use strict";
 
 (() => {
@@ -13,18 +13,18 @@
   const SEARCH_LIMIT = 2000;
   const OVERVIEW_HEIGHT = 52;
   const HELP =
-    "Drag to pan. Ctrl + wheel zooms, and the wheel alone once you have clicked the timeline; + and − zoom, ← and → pan, 0 shows the whole run, v the violation. " +
-    "[ and ] select the operation before and after in a lane, ↑ and ↓ another lane, e the next operation of the evidence, n and p the next and previous match, f zooms to the selected operation, Esc deselects it.";
+    "Pan: drag, or ← and →. Zoom: Ctrl + wheel (the wheel alone after clicking the timeline), or + and −. 0: whole run. v: violation. " +
+    "[ and ]: previous and next operation in the lane. ↑ and ↓: change lane. e: next operation in the violation. n and p: next and previous match. f: zoom to the selection. Esc: deselect.";
 
   function element(name, attributes = {}, ...children) {
-    const made = document.createElement(name);
+    const node = document.createElement(name);
     for (const [attribute, value] of Object.entries(attributes)) {
-      if (attribute.startsWith("on")) made.addEventListener(attribute.slice(2), value);
-      else if (typeof value === "boolean") made.toggleAttribute(attribute, value);
-      else made.setAttribute(attribute, value);
+      if (attribute.startsWith("on")) node.addEventListener(attribute.slice(2), value);
+      else if (typeof value === "boolean") node.toggleAttribute(attribute, value);
+      else node.setAttribute(attribute, value);
     }
-    made.append(...children);
-    return made;
+    node.append(...children);
+    return node;
   }
 
   const shortened = (text, limit) => (text.length > limit ? `${text.slice(0, limit)}…` : text);
@@ -75,7 +75,7 @@
         this.strip,
         this.state,
         this.panel,
-        element("details", { class: "help" }, element("summary", {}, "Pointer and keys"), element("p", { id: "timeline-help" }, HELP)),
+        element("details", { class: "help" }, element("summary", {}, "Mouse and keyboard controls"), element("p", { id: "timeline-help" }, HELP)),
         this.tooltip,
         this.live,
       );
@@ -135,7 +135,7 @@
     }
 
     legend() {
-      const sample = (name, words) => element("span", { class: "sample" }, element("i", { class: name }), words);
+      const sample = (name, caption) => element("span", { class: "sample" }, element("i", { class: name }), caption);
       const legend = element("p", { class: "legend" }, sample("ok", "ok"), sample("fail", "fail: did not happen"), sample("info", "info: outcome unknown"));
       if (this.data.violations.length > 0) {
         legend.append(sample("ok unplaceable", "cannot be linearized"), sample("ok candidate", "in flight, does not help"), element("span", { class: "sample" }, "number above a bar: position in the linearization"));
@@ -183,7 +183,7 @@
       if (violation.operation >= 0) this.reveal(violation.operation);
     }
 
-    // From the first to the last of what passes the filter, with a little air.
+    // Returns the time range of the operations that pass the filter, with some padding.
     extent() {
       const { data, view } = this;
       let from = Infinity;
@@ -195,8 +195,8 @@
         to = Math.max(to, data.end[last] < Infinity ? data.end[last] : data.start[last]);
       }
       if (from > to) return [0, data.duration];
-      const air = (to - from) * 0.02 + this.shortest;
-      return [from - air, to + air];
+      const padding = (to - from) * 0.02 + this.shortest;
+      return [from - padding, to + padding];
     }
 
     whole() {
@@ -213,7 +213,7 @@
 
     zoom(factor, centre = undefined) {
       const { view } = this;
-      const middle = centre ?? (view.selected >= 0 && this.inSight(view.selected) ? this.data.start[view.selected] : (view.from + view.to) / 2);
+      const middle = centre ?? (view.selected >= 0 && this.isVisible(view.selected) ? this.data.start[view.selected] : (view.from + view.to) / 2);
       this.showWindow([middle - (middle - view.from) * factor, middle + (view.to - middle) * factor]);
     }
 
@@ -222,11 +222,11 @@
       this.showWindow([this.view.from + shift, this.view.to + shift]);
     }
 
-    inSight(i) {
+    isVisible(i) {
       return this.data.start[i] <= this.view.to && Math.min(this.data.end[i], this.data.duration) >= this.view.from;
     }
 
-    // Selects an operation and brings it into sight, in time and in the lanes.
+    // Selects an operation and scrolls it into view, horizontally and vertically.
     choose(i, move = true) {
       this.view.selected = i;
       this.panel.replaceChildren();
@@ -240,7 +240,7 @@
 
     reveal(i) {
       const { data, view, painter } = this;
-      if (!this.inSight(i)) {
+      if (!this.isVisible(i)) {
         const length = view.to - view.from;
         this.showWindow([data.start[i] - length / 3, data.start[i] + (length * 2) / 3]);
       }
@@ -255,7 +255,7 @@
       this.showWindow([this.data.start[i] - length, end + length]);
     }
 
-    // Shows an operation whatever the filter was.
+    // Shows an operation, and resets the filter if that would hide it.
     goTo(index) {
       const { data, view } = this;
       const i = Labrys.byIndex(data, index);
@@ -299,7 +299,7 @@
       this.choose(this.evidence[(at + 1) % this.evidence.length]);
     }
 
-    // The operation before or after the selected one in its lane; without one, the first in sight.
+    // Selects the previous or next operation in the lane. Without a selection, selects the first visible operation.
     neighbour(step) {
       const { data, view } = this;
       if (view.selected < 0) {
@@ -323,9 +323,9 @@
       }
     }
 
-    // ---- address ---------------------------------------------------------------------------------------------------
+    // ---- URL fragment ----------------------------------------------------------------------------------------------
 
-    // `#key=7`, `#op=123`, `#t=1000000-2000000` (nanoseconds), joined by `&`. True if it was for the timeline.
+    // Applies `#key=7`, `#op=123` and `#t=1000000-2000000` (nanoseconds), which can be joined by `&`. Returns whether any was present.
     follow(hash) {
       const parts = new Map();
       for (const part of hash.replace(/^#/, "").split("&")) {
@@ -354,8 +354,8 @@
       const [from, to] = range.split("-").map(Number);
       if (!Number.isFinite(from)) return;
       if (Number.isFinite(to)) {
-        const air = Math.max((to - from) * 0.1, this.shortest);
-        return this.showWindow([from - air, to + air]);
+        const padding = Math.max((to - from) * 0.1, this.shortest);
+        return this.showWindow([from - padding, to + padding]);
       }
       const half = Math.min(this.view.to - this.view.from, this.data.duration / 20) / 2;
       this.showWindow([from - half, from + half]);
@@ -386,7 +386,7 @@
         if (this.follow(location.hash)) this.host.parentElement.scrollIntoView({ block: "start" });
       };
       window.addEventListener("hashchange", follow);
-      // A link to where the address already points changes no address, but is meant all the same.
+      // Clicking a link to the current fragment fires no hashchange event, but should still navigate.
       document.addEventListener("click", (event) => {
         const link = event.target.closest && event.target.closest('a[href^="#"]');
         if (link && link.getAttribute("href") === location.hash) follow();
@@ -412,7 +412,7 @@
       }
     }
 
-    // Pressing and moving pans; pressing and letting go selects.
+    // A drag pans, and a click selects.
     grab(event) {
       if (event.button !== 0) return;
       const { canvas, view } = this;
@@ -495,7 +495,7 @@
       return rowsTable(Labrys.details(this.data, i, this.view.roles));
     }
 
-    // Dragging the overview's window moves it; pressing elsewhere brings it there; its edges are dragged too.
+    // Dragging the overview's window moves it, dragging an edge resizes it, and clicking elsewhere centres it there.
     grabOverview(event) {
       const { strip, overview, view } = this;
       const box = strip.getBoundingClientRect();
@@ -589,7 +589,7 @@
     return table;
   }
 
-  // Rows of the explanation light up in the timeline while the pointer is on them.
+  // Hovering over a row of the explanation highlights its operation in the timeline.
   function connectRows(timeline) {
     const rows = document.querySelectorAll("#explanation tr[data-operation]");
     for (const row of rows) {

@@ -1,16 +1,16 @@
-//! Annotations of GitHub Actions: lines in the log of a step that GitHub shows on the page of the workflow run.
+//! GitHub Actions annotations: log lines that GitHub displays on the page of the workflow run.
 
 use labrys_checker::verdict::Validity;
 use labrys_sanitize::text;
 
 use super::Suite;
 
-/// GitHub shows no more errors of one step.
+/// GitHub displays at most this many errors per step.
 const SUITES_SHOWN: usize = 10;
-/// Number of cases of a suite whose reasons are shown.
+/// Maximum number of reasons listed per suite.
 const CASES_SHOWN: usize = 5;
 
-/// A line for each suite that is not valid.
+/// Returns one annotation for each suite that is not valid.
 #[must_use]
 pub fn annotations(suites: &[Suite]) -> String {
     let others = suites.iter().filter(|suite| suite.validity() != Some(Validity::Valid));
@@ -23,12 +23,12 @@ fn annotation(suite: &Suite) -> String {
     if !suite.report.is_empty() {
         lines.push(format!("report  {}", text::line(&suite.report)));
     }
-    // In the title `:` and `,` separate, too.
+    // In a property such as the title, `:` and `,` are delimiters too.
     let title = escaped(&suite.heading()).replace(':', "%3A").replace(',', "%2C");
     format!("::{level} title={title}::{}\n", escaped(&lines.join("\n")))
 }
 
-/// Text on one line, as GitHub decodes it.
+/// Escapes text for a workflow command.
 fn escaped(text: &str) -> String {
     text::lines(text).replace('%', "%25").replace('\n', "%0A")
 }

@@ -1,10 +1,10 @@
 //! JUnit XML, for GitLab, Jenkins and others.
 //!
-//! What they show decided the form:
-//! - An unknown case is an `error`. As `skipped` it would look harmless, while its exit code fails the job.
-//! - A known failure is `skipped`: it fails no job, and has not passed.
-//! - GitLab shows the text of an element and not its `message`, Jenkins shows both.
-//! - GitLab ignores a test if an earlier test has the same name, so names are unique.
+//! The mapping follows from how these tools display results:
+//! - An unknown case is an `error`. As `skipped` it would look harmless, although its exit code fails the job.
+//! - A known failure is `skipped`: it does not fail the job, but it has not passed.
+//! - GitLab shows an element's text but not its `message`; Jenkins shows both.
+//! - GitLab ignores a test whose name it has already seen, so names are made unique.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use maud::{Markup, html};
 
 use super::{Case, Suite, meaning};
 
-/// The results as JUnit XML.
+/// Formats the results as JUnit XML.
 #[must_use]
 pub fn junit(suites: &[Suite]) -> String {
     let mut names = Names::default();
@@ -56,7 +56,7 @@ fn problem(suite: &Suite, case: &Case) -> Markup {
     }
 }
 
-/// The numbers of tests, failures and errors, as the attributes of a suite have them.
+/// Counts tests, failures and errors, for the attributes of a suite.
 fn counts<'c>(cases: impl Iterator<Item = &'c Case> + Clone) -> [usize; 3] {
     let valid = cases.clone().filter(|case| case.validity == Some(Validity::Valid)).count();
     let invalid = cases.clone().filter(|case| case.validity == Some(Validity::Invalid)).count();
@@ -68,7 +68,7 @@ fn counts<'c>(cases: impl Iterator<Item = &'c Case> + Clone) -> [usize; 3] {
 struct Names(BTreeMap<String, usize>);
 
 impl Names {
-    /// The name, with a number if it was used before.
+    /// Returns `name`, with a number appended if it was already used.
     fn unique(&mut self, name: String) -> String {
         let uses = self.0.entry(name.clone()).or_default();
         *uses += 1;

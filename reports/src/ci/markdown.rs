@@ -1,4 +1,4 @@
-//! Markdown, for the summary of a job on GitHub, or for a comment. Its length is limited: GitHub refuses a summary above 1 MiB.
+//! Markdown for a GitHub job summary or a comment. The length is bounded, because GitHub rejects summaries above 1 MiB.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -10,14 +10,14 @@ use super::{Case, Suite, meaning};
 use crate::describe::{clean, plural};
 use crate::summary;
 
-/// Number of suites that are shown, of the valid ones and of the others.
+/// Maximum number of suites shown, separately for valid suites and for the rest.
 const SUITES_SHOWN: usize = 10;
-/// Number of cases of a suite that are explained.
+/// Maximum number of cases explained per suite.
 const CASES_SHOWN: usize = 5;
 
-// Writing to a String cannot fail: the results of `writeln!` below are dropped for that reason.
+// Writing to a `String` cannot fail, so the results of `writeln!` below are ignored.
 
-/// The results as Markdown: first what is not valid, with its explanation.
+/// Formats the results as Markdown, starting with the suites that are not valid.
 #[must_use]
 pub fn markdown(suites: &[Suite]) -> String {
     let is_valid = |suite: &Suite| suite.validity() == Some(Validity::Valid);
@@ -28,10 +28,10 @@ pub fn markdown(suites: &[Suite]) -> String {
     for suite in others.iter().take(SUITES_SHOWN) {
         section(&mut text, suite);
     }
-    for (what, are_valid) in [("Not valid either", false), ("With known failures", true)] {
+    for (what, are_valid) in [("not valid", false), ("with known failures", true)] {
         let hidden = others.iter().skip(SUITES_SHOWN).filter(|suite| is_valid(suite) == are_valid).count();
         if hidden > 0 {
-            let _ = writeln!(text, "{what}: {hidden} more.\n");
+            let _ = writeln!(text, "… and {hidden} more {what}.\n");
         }
     }
     let problems = others.iter().flat_map(|suite| suite.problems());
@@ -42,7 +42,7 @@ pub fn markdown(suites: &[Suite]) -> String {
     if !valid.is_empty() {
         let _ = writeln!(text, "### {}\n", summary::word(Validity::Valid));
         for suite in valid.iter().take(SUITES_SHOWN) {
-            let cases = in_a_row(suite.valid());
+            let cases = joined(suite.valid());
             let _ = writeln!(text, "- **{}**: {cases}{}", escape(&suite.name), links(suite, ". "));
         }
         if valid.len() > SUITES_SHOWN {
@@ -63,9 +63,9 @@ fn section(text: &mut String, suite: &Suite) {
     }
     let hidden = suite.problems().count().saturating_sub(CASES_SHOWN);
     if hidden > 0 {
-        let _ = writeln!(text, "Not valid either: {}.\n", plural(hidden as u64, "more case"));
+        let _ = writeln!(text, "… and {} not valid.\n", plural(hidden as u64, "more case"));
     }
-    let valid = in_a_row(suite.valid().filter(|case| case.reason.is_empty()));
+    let valid = joined(suite.valid().filter(|case| case.reason.is_empty()));
     if !valid.is_empty() {
         let _ = writeln!(text, "Valid: {valid}\n");
     }
@@ -78,13 +78,13 @@ fn section(text: &mut String, suite: &Suite) {
     }
 }
 
-/// Valid cases in one line: what they say, or else their names.
-fn in_a_row<'c>(cases: impl Iterator<Item = &'c Case>) -> String {
-    let words = cases.map(|case| if case.reason.is_empty() { case.name() } else { case.reason.clone() });
-    words.map(|words| escape(&words)).collect::<Vec<_>>().join(", ")
+/// Joins valid cases into one line, using each case's reason or else its name.
+fn joined<'c>(cases: impl Iterator<Item = &'c Case>) -> String {
+    let text = cases.map(|case| if case.reason.is_empty() { case.name() } else { case.reason.clone() });
+    text.map(|text| escape(&text)).collect::<Vec<_>>().join(", ")
 }
 
-/// Where the report is, the seed, and how to repeat the run, each after `separator`.
+/// Formats the report path, the seed and the repeat command, each preceded by `separator`.
 fn links(suite: &Suite, separator: &str) -> String {
     [("Report", &suite.report), ("Seed", &suite.seed), ("Repeat", &suite.command)]
         .into_iter()
@@ -93,33 +93,33 @@ fn links(suite: &Suite, separator: &str) -> String {
         .collect()
 }
 
-/// Text that Markdown shows as it is. `#4` would become a link to an issue, and `@name` a message to a person, so they are code.
+/// Escapes text so that Markdown displays it literally. `#4` and `@name` become code, or GitHub would link an issue or notify a user.
 pub(crate) fn escape(text: &str) -> String {
     let text = text::line(text);
     let mut plain = String::with_capacity(text.len());
-    let mut letters = text.chars().peekable();
-    while let Some(letter) = letters.next() {
-        if is_sign(letter) {
-            plain.extend(['`', letter]);
-            while let Some(next) = letters.next_if(|next| next.is_alphanumeric() || is_sign(*next)) {
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
+        if starts_reference(c) {
+            plain.extend(['`', c]);
+            while let Some(next) = chars.next_if(|next| next.is_alphanumeric() || starts_reference(*next)) {
                 plain.push(next);
             }
             plain.push('`');
             continue;
         }
-        if "\\`*_[]<>&|~$".contains(letter) {
+        if "\\`*_[]<>&|~$".contains(c) {
             plain.push('\\');
         }
-        plain.push(letter);
+        plain.push(c);
     }
     plain
 }
 
-fn is_sign(letter: char) -> bool {
-    matches!(letter, '#' | '@')
+fn starts_reference(c: char) -> bool {
+    matches!(c, '#' | '@')
 }
 
-/// Text as code within a line.
+/// Formats text as inline code.
 fn code(text: &str) -> String {
     let text = text::line(text);
     match longest_backticks(&text) {
@@ -139,5 +139,5 @@ pub(crate) fn code_block(language: &str, content: &str) -> String {
 }
 
 fn longest_backticks(text: &str) -> usize {
-    text.split(|letter| letter != '`').map(str::len).max().unwrap_or(0)
+    text.split(|c| c != '`').map(str::len).max().unwrap_or(0)
 }

@@ -1,7 +1,7 @@
-//! Results for CI pipelines: JUnit XML, SARIF, Markdown, and the annotations of GitHub.
+//! Results for CI pipelines: JUnit XML, SARIF, Markdown and GitHub annotations.
 //!
-//! A [`Suite`] is a run, a file, or many simulated seeds. It has a [`Case`] for each checker. Where a checker decides each key by
-//! itself, each key that is not valid has its own case, and all valid keys have one together.
+//! A [`Suite`] represents a run, a file, or many simulated seeds, and has one [`Case`] per checker. If a checker checks keys independently,
+//! each key that is not valid gets its own case, and the valid keys share one.
 
 mod github;
 mod junit;
@@ -22,28 +22,28 @@ pub use junit::junit;
 pub use markdown::markdown;
 pub use sarif::sarif;
 
-use crate::describe::{LINEARIZABLE, display_name, plural, shortened, truncated};
+use crate::describe::{LINEARIZABLE, display_name, plural, truncated};
 use crate::faults::faults;
 use crate::violations::{event_of, faults_before, key_text, place};
 use crate::{Inputs, counterexample, summary};
 
-/// Number of keys of a checker that have their own cases.
+/// Maximum number of keys per checker that get their own case.
 const KEYS_SHOWN: usize = 20;
-/// Number of statements of a checker that a case quotes.
-const STATEMENTS_SHOWN: usize = 10;
-/// Longest part of a case's name, in characters.
+/// Maximum number of pieces of evidence that a case quotes.
+const EVIDENCE_SHOWN: usize = 10;
+/// Maximum length of [`Case::part`], in characters.
 const PART_LIMIT: usize = 80;
-/// Longest reason, in characters.
+/// Maximum length of [`Case::reason`], in characters.
 const REASON_LIMIT: usize = 1_000;
-/// Longest evidence, in characters.
+/// Maximum length of [`Case::evidence`], in characters.
 const EVIDENCE_LIMIT: usize = 4_000;
 
-/// What was checked together.
+/// The results of one run, file or campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Suite {
     /// Name of the run, or of the file that was checked.
     pub name: String,
-    /// Path of the file that the cases are about, usually the history.
+    /// Path of the file that the cases refer to, usually the history.
     pub file: String,
     /// Path of the report's page; empty if there is no report.
     pub report: String,
@@ -55,27 +55,27 @@ pub struct Suite {
     pub cases: Vec<Case>,
 }
 
-/// The result of one checker, for everything or for a key.
+/// The result of one checker, for the whole history or for one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Case {
     /// Name of the checker.
     pub checker: String,
-    /// The part that the case is about, e.g. `key 3`; empty if it is about everything.
+    /// The part that was checked, e.g. `key 3`; empty for the whole history.
     pub part: String,
     /// The result; `None` if there is no verdict, because the harness or the environment failed.
     pub validity: Option<Validity>,
-    /// One sentence; empty if the name of a valid case says everything.
+    /// One sentence; may be empty for a valid case.
     pub reason: String,
     /// The evidence, as lines of plain text; may be empty.
     pub evidence: String,
-    /// Line of the suite's file with the event that the case is about; 1 if unknown.
+    /// Line of the relevant event in the suite's file; 1 if unknown.
     pub line: u64,
-    /// Whether it is a failure that was known before. It counts as valid, so that it fails no job, but is not shown as a success.
+    /// Whether this is a known failure. It counts as valid, so that it does not fail the job, but is not displayed as a success.
     pub is_known_failure: bool,
 }
 
 impl Suite {
-    /// The results of a run or a file with this history and this report.
+    /// Builds the suite for a checked history. `history` and `report` are the paths to link to.
     #[must_use]
     pub fn of(inputs: &Inputs<'_>, history: &Path, report: Option<&Path>) -> Suite {
         Suite {
@@ -88,10 +88,10 @@ impl Suite {
         }
     }
 
-    /// The result of a run or a file without a verdict. The first line of `error` is the reason.
+    /// Builds the suite for a run or file that has no verdict. The first line of `error` becomes the reason.
     #[must_use]
     pub fn failed(name: &str, error: &str) -> Suite {
-        // Errors begin with the name of the file.
+        // The suite's name already identifies the file.
         let error = error.strip_prefix(name).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(error);
         let (reason, more) = error.split_once('\n').unwrap_or((error, ""));
         Suite {
@@ -101,8 +101,8 @@ impl Suite {
         }
     }
 
-    /// The results of simulated runs: the number of valid runs, and seed, validity and reason of the others. `config` is the file with
-    /// their options.
+    /// Builds the suite for many simulated runs, from the number of valid runs and the seed, result and reason of each other run. `config`
+    /// is the file with their options.
     #[must_use]
     pub fn of_seeds(
         name: &str,
@@ -128,13 +128,13 @@ impl Suite {
         }
     }
 
-    /// The results of a campaign with many runs. `file` describes it.
+    /// Builds the suite for a campaign, which `file` describes.
     #[must_use]
     pub fn of_campaign(name: &str, file: &Path, cases: Vec<Case>) -> Suite {
         Suite { name: text::line(name), file: file.display().to_string(), cases, ..Suite::default() }
     }
 
-    /// The gravest validity of all cases; `None` if a case has no verdict.
+    /// Returns the worst result of all cases, or `None` if any case has no verdict.
     fn validity(&self) -> Option<Validity> {
         let all: Option<Vec<Validity>> = self.cases.iter().map(|case| case.validity).collect();
         all?.into_iter().max()
@@ -161,7 +161,7 @@ impl Suite {
         format!("{word}: {}", self.name)
     }
 
-    /// Everything about a case that is not valid, as lines of plain text.
+    /// Returns the reason, evidence and links of a case as plain text.
     fn explanation(&self, case: &Case) -> String {
         let links = [("report", &self.report), ("seed", &self.seed), ("repeat", &self.command)]
             .into_iter()
@@ -177,17 +177,17 @@ impl Suite {
 }
 
 impl Case {
-    /// A case with texts that any format can have: without control characters, and not too long.
+    /// Creates a case. Its text is sanitized and shortened, so that it is safe in every format.
     #[must_use]
     pub fn new(checker: &str, part: &str, validity: Option<Validity>, reason: &str, evidence: &str) -> Case {
         let is_unexplained = reason.is_empty() && validity != Some(Validity::Valid);
         let reason = if is_unexplained { "The checker gave no reason." } else { reason };
         let evidence: Vec<String> = evidence.lines().map(text::line).collect();
         Case {
-            checker: display_name(checker),
-            part: shortened(part, PART_LIMIT),
+            checker: text::line(display_name(checker)),
+            part: text::line(truncated(part, PART_LIMIT)),
             validity,
-            reason: shortened(&reason.replace('\n', " "), REASON_LIMIT),
+            reason: text::line(truncated(&reason.replace('\n', " "), REASON_LIMIT)),
             evidence: truncated(&evidence.join("\n"), EVIDENCE_LIMIT),
             line: 1,
             is_known_failure: false,
@@ -200,7 +200,7 @@ impl Case {
     }
 }
 
-/// What a checker's name means, for people who read it for the first time; `None` if the name says it.
+/// Returns a definition of the checker's property, unless its name is self-explanatory.
 fn meaning(checker: &str) -> Option<&'static str> {
     (checker == Linearizable::NAME).then_some(LINEARIZABLE)
 }
@@ -210,8 +210,8 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
         let event = evidence.first().and_then(|evidence| event_of(evidence));
         let place = event.and_then(|event| place(event, inputs));
         let line = event.filter(|_| place.is_some()).map_or(1, |event| event.saturating_add(1));
-        let words = in_words(evidence.iter().copied(), inputs.history);
-        let evidence = place.into_iter().chain([words]).collect::<Vec<_>>().join("\n");
+        let description = evidence_text(evidence.iter().copied(), inputs.history);
+        let evidence = place.into_iter().chain([description]).collect::<Vec<_>>().join("\n");
         Case { line, ..Case::new(&check.checker, part, Some(validity), reason, &evidence) }
     };
     let has_own_case = |partition: &&PartitionVerdict| {
@@ -220,9 +220,9 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     let (keys, rest): (Vec<&PartitionVerdict>, Vec<&PartitionVerdict>) =
         check.partitions.iter().partition(has_own_case);
     let mut cases = Vec::new();
-    let gravest = keys.iter().position(|key| key.validity == check.validity);
-    if gravest.is_none() || !check.evidence.is_empty() {
-        // The keys do not explain the verdict.
+    let worst = keys.iter().position(|key| key.validity == check.validity);
+    if worst.is_none() || !check.evidence.is_empty() {
+        // The per-key results do not explain the verdict.
         let evidence = check.evidence.iter().chain(rest.iter().flat_map(|partition| &partition.evidence));
         cases.push(case("", check.validity, &check.reason, &evidence.collect::<Vec<_>>()));
     } else if !rest.is_empty() {
@@ -230,22 +230,22 @@ fn cases(check: &CheckVerdict, inputs: &Inputs<'_>) -> Vec<Case> {
     }
     for (position, key) in keys.iter().enumerate().take(KEYS_SHOWN) {
         let part = format!("key {}", key_text(&key.key).unwrap_or_default());
-        // The reason of the check is that of its first gravest key, and says how many others are not checked.
-        let reason = if Some(position) == gravest { &check.reason } else { &key.reason };
+        // The check's reason is that of its first worst key, plus the number of keys that were not checked.
+        let reason = if Some(position) == worst { &check.reason } else { &key.reason };
         cases.push(case(&part, key.validity, reason, &key.evidence.iter().collect::<Vec<_>>()));
     }
     let more = keys.get(KEYS_SHOWN..).unwrap_or_default();
     if let Some(validity) = more.iter().map(|key| key.validity).max() {
-        let reason = format!("Not valid either: {}.", plural(more.len() as u64, "more key"));
+        let reason = format!("… and {} not valid.", plural(more.len() as u64, "more key"));
         cases.push(case("more keys", validity, &reason, &[]));
     }
     cases
 }
 
-/// The evidence as lines of plain text: minimal counterexamples, anomalies of transactions, and what the checker states.
-pub(crate) fn in_words<'e>(evidence: impl Iterator<Item = &'e Evidence>, history: &History) -> String {
+/// Formats evidence as plain text: minimal counterexamples, transactional anomalies and violated invariants.
+pub(crate) fn evidence_text<'e>(evidence: impl Iterator<Item = &'e Evidence>, history: &History) -> String {
     let mut text = String::new();
-    for evidence in evidence.take(STATEMENTS_SHOWN) {
+    for evidence in evidence.take(EVIDENCE_SHOWN) {
         match evidence {
             Evidence::Broken { what, events } => {
                 let _ = writeln!(text, "{}", summary::statement(what, events));
@@ -256,7 +256,7 @@ pub(crate) fn in_words<'e>(evidence: impl Iterator<Item = &'e Evidence>, history
             }
             Evidence::NonLinearizable(proof) => {
                 let Some(minimal) = &proof.minimal else { continue };
-                let few = counterexample::alone(minimal);
+                let few = counterexample::caption_subject(minimal);
                 let diagram = counterexample::diagram(minimal, history);
                 let _ = write!(text, "{few} not linearizable (the distances are not to scale):\n{diagram}");
                 if let Some(faults) = faults_before(proof, &history.operations(), &faults(history)) {

@@ -1,6 +1,6 @@
-//! SARIF 2.1.0, for code scanning: a result for each case that is invalid or unknown.
+//! SARIF 2.1.0 for code scanning, with one result per invalid or unknown case.
 //!
-//! GitHub refuses the whole file if a result has no location. It is line 1 if the lines of the history are not its events.
+//! GitHub rejects the whole file if any result lacks a location, so line 1 is used when the history's lines do not correspond to events.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Case, Suite, meaning};
 
-/// The results as a SARIF log.
+/// Formats the results as a SARIF log.
 #[must_use]
 pub fn sarif(suites: &[Suite]) -> String {
     let cases = || suites.iter().flat_map(|suite| suite.cases.iter().map(move |case| (suite, case)));
@@ -70,14 +70,13 @@ fn message(suite: &Suite, case: &Case) -> Value {
     json!({ "text": format!("{}: {}", suite.name, suite.explanation(case)) })
 }
 
-/// The path as a reference that is relative to the repository, or as an absolute URI.
+/// Converts a path to a repository-relative reference, or to a `file://` URI if it is absolute.
 fn uri(path: &str) -> String {
     let mut uri = if path.starts_with('/') { "file://".to_owned() } else { String::new() };
     for byte in path.bytes() {
         if byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte) {
             uri.push(char::from(byte));
         } else {
-            // Writing to a String cannot fail.
             let _ = write!(uri, "%{byte:02X}");
         }
     }

@@ -1,11 +1,11 @@
-//! [`svg`]: what passed between the machines of a run, as a picture in the manner of Lamport's (*Time, Clocks, and the Ordering of
-//! Events in a Distributed System*, CACM 1978, figure 1): a line for each machine, time runs downwards, messages are arrows.
+//! Draws messages as a space-time diagram (Lamport, *Time, Clocks, and the Ordering of Events in a Distributed System*, CACM 1978, figure
+//! 1): one vertical line per node, time running downwards, and messages as arrows.
 //!
-//! Distances in time are not to scale, since a round of messages takes a millisecond and the pause before it a second: every moment
-//! at which something happens gets the room that its words need, a pause between two moments some more, and the moments are written
-//! at the edge. What was lost ends in a cross. Routine (heartbeats that change nothing) is counted and not drawn.
+//! Time is not to scale, because a round of messages takes a millisecond and the pause before it a second. Each instant gets the space that
+//! its labels need, a long pause gets a little more, and timestamps appear in the margin. A lost message ends in a cross. Routine messages,
+//! such as heartbeats that change nothing, are counted but not drawn.
 //!
-//! The same input gives the same bytes; O(n log n) in what is to be drawn. No script, and every text is escaped by maud.
+//! The output is deterministic and takes O(n log n) for n elements. It contains no script, and maud escapes all text.
 
 mod rows;
 
@@ -17,103 +17,103 @@ use self::rows::{Moments, PAUSE_NS, PAUSE_PX, ROW_PX, Rows, TOP_PX};
 use crate::describe::{clean, plural};
 use crate::plots::{SHADES, hex, px};
 
-/// What happened.
+/// The contents of a space-time diagram.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diagram {
-    /// What stands above it.
+    /// The heading.
     pub title: String,
-    /// The lines, from left to right: machines, and clients if they are to be seen.
+    /// Names of the lines from left to right: nodes, and optionally clients.
     pub lines: Vec<String>,
-    /// Messages from line to line.
+    /// Messages between lines.
     pub messages: Vec<Arrow>,
-    /// What happened on a line.
+    /// Local events.
     pub marks: Vec<Mark>,
-    /// What was so for a while, faults above all.
+    /// Intervals, mostly faults.
     pub spans: Vec<Span>,
 }
 
 /// A message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrow {
-    /// Position of the sender's line.
+    /// Index of the sender's line.
     pub from: usize,
-    /// Position of the receiver's.
+    /// Index of the receiver's line.
     pub to: usize,
-    /// When it was sent, in nanoseconds since any fixed moment.
+    /// Send time in nanoseconds since an arbitrary origin.
     pub sent_ns: u64,
-    /// When it arrived; `None`: never.
+    /// Arrival time; `None` if the message was lost.
     pub arrived_ns: Option<u64>,
-    /// What it says, in a few words.
+    /// A short description.
     pub label: String,
-    /// Whether it changes nothing.
+    /// Whether the message changed no state. Such messages are not drawn.
     pub is_routine: bool,
 }
 
-/// Something that happened on a line.
+/// A local event on one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// Position of the line.
+    /// Index of the line.
     pub line: usize,
-    /// When, in nanoseconds.
+    /// Time in nanoseconds.
     pub at_ns: u64,
-    /// What, in a few words.
+    /// A short description.
     pub label: String,
 }
 
-/// What was so for a while.
+/// An interval on one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Position of the line.
+    /// Index of the line.
     pub line: usize,
-    /// From when, in nanoseconds.
+    /// Start time in nanoseconds.
     pub from_ns: u64,
-    /// Until when; `None`: to the end.
+    /// End time; `None` if the interval lasts to the end of the diagram.
     pub to_ns: Option<u64>,
-    /// What, in a word or two.
+    /// A description of one or two words.
     pub label: String,
 }
 
-/// Which part of it is drawn.
+/// The part of a diagram to draw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// From this moment, in nanoseconds,
+    /// Start time in nanoseconds, inclusive.
     pub from_ns: u64,
-    /// to this one.
+    /// End time in nanoseconds, inclusive.
     pub to_ns: u64,
-    /// No more messages than these; the last ones are kept, since what went wrong is at the end.
+    /// Maximum number of messages. The last ones are kept, because the failure is at the end.
     pub messages: usize,
 }
 
 impl Window {
-    /// Everything, but for more than `messages` messages.
+    /// Returns a window over all time, limited to the last `messages` messages.
     #[must_use]
     pub fn whole(messages: usize) -> Window {
         Window { from_ns: 0, to_ns: u64::MAX, messages }
     }
 }
 
-/// No narrower than this, however few lines there are,
+/// Minimum width of the diagram.
 const WIDTH_PX: f64 = 1000.0;
-/// and every line has so much room at least.
+/// Minimum width per line.
 const COLUMN_PX: f64 = 144.0;
 const TIME_PX: f64 = 74.0;
-/// For the words beside the last line.
+/// Right margin, for the labels of the last line.
 const RIGHT_PX: f64 = 60.0;
-/// About the width of a character of the labels, of the bolder marks, and of the title.
+/// Approximate character widths of labels, of the bolder marks, and of the title.
 const LABEL_CHARACTER_PX: f64 = 5.7;
 const MARK_CHARACTER_PX: f64 = 6.8;
 const TITLE_CHARACTER_PX: f64 = 9.6;
-/// So far from its receiver's line a lost message ends.
+/// Distance from the receiver's line at which a lost message ends.
 const LOST_PX: f64 = 14.0;
-/// An arrow with its place among what has words at the same moment in the same gap between two lines.
+/// An arrow and its row among the labels that share its instant and its gap between two lines.
 struct Placed<'a> {
     arrow: &'a Arrow,
-    /// When its head is drawn: a lost one is drawn as soon as it is sent.
+    /// Time at which the head is drawn. For a lost message, that is right after it was sent.
     head_ns: u64,
     row: usize,
 }
 
-/// The picture of what happened within the window.
+/// Draws the part of `diagram` within `window` as SVG.
 #[must_use]
 pub fn svg(diagram: &Diagram, window: Window) -> String {
     Scene::of(diagram, window).draw()
@@ -126,23 +126,23 @@ struct Scene<'a> {
     spans: Vec<&'a Span>,
     moments: Moments,
     routine: usize,
-    beyond: usize,
+    over_limit: usize,
 }
 
 impl<'a> Scene<'a> {
     fn of(diagram: &'a Diagram, window: Window) -> Scene<'a> {
         let lines = diagram.lines.len();
-        let in_sight = |at_ns: u64| (window.from_ns..=window.to_ns).contains(&at_ns);
+        let is_in_window = |at_ns: u64| (window.from_ns..=window.to_ns).contains(&at_ns);
         let mut arrows: Vec<&Arrow> = diagram.messages.iter().collect();
         arrows.retain(|arrow| {
-            in_sight(arrow.sent_ns) && arrow.from.max(arrow.to) < lines && arrow.from != arrow.to
+            is_in_window(arrow.sent_ns) && arrow.from.max(arrow.to) < lines && arrow.from != arrow.to
         });
-        let of_window = arrows.len();
+        let in_window = arrows.len();
         arrows.retain(|arrow| !arrow.is_routine);
-        let routine = of_window - arrows.len();
-        let beyond = arrows.len().saturating_sub(window.messages);
-        arrows.drain(..beyond);
-        let marks = diagram.marks.iter().filter(|mark| in_sight(mark.at_ns) && mark.line < lines);
+        let routine = in_window - arrows.len();
+        let over_limit = arrows.len().saturating_sub(window.messages);
+        arrows.drain(..over_limit);
+        let marks = diagram.marks.iter().filter(|mark| is_in_window(mark.at_ns) && mark.line < lines);
         let overlaps = |span: &&Span| {
             span.line < lines
                 && span.from_ns <= window.to_ns
@@ -158,18 +158,18 @@ impl<'a> Scene<'a> {
                 rows.touch(arrow.sent_ns);
                 let head_ns = arrow.arrived_ns.unwrap_or(arrow.sent_ns.saturating_add(1)).min(window.to_ns);
                 let gap = if arrow.from < arrow.to { arrow.to } else { arrow.to + 1 };
-                // What has no words can share the place of something that has.
+                // An unlabelled arrow needs no row of its own.
                 let row = if arrow.label.is_empty() { rows.touch(head_ns) } else { rows.take(head_ns, gap) };
                 Placed { arrow, head_ns, row }
             })
             .collect();
         for span in &spans {
             rows.touch(span.from_ns.max(window.from_ns));
-            if let Some(to_ns) = span.to_ns.filter(|to_ns| in_sight(*to_ns)) {
+            if let Some(to_ns) = span.to_ns.filter(|to_ns| is_in_window(*to_ns)) {
                 rows.touch(to_ns);
             }
         }
-        Scene { diagram, arrows, marks, spans, moments: rows.laid_out(), routine, beyond }
+        Scene { diagram, arrows, marks, spans, moments: rows.laid_out(), routine, over_limit }
     }
 
     fn column(&self) -> f64 {
@@ -197,25 +197,25 @@ impl<'a> Scene<'a> {
                 text.lt-title.ll-title x="16" y="30" { (title) }
                 (self.spans())
                 (self.lines())
-                (self.words_of_spans())
+                (self.span_labels())
                 (self.times())
                 @for placed in &self.arrows { (self.arrow(placed)) }
                 @for (mark, row) in &self.marks { (self.mark(mark, *row)) }
                 @for placed in &self.arrows { (self.label(placed)) }
-                text.lt-lane.ll-note x="16" y=(px(height - 12.0)) { (self.left_out()) }
+                text.lt-lane.ll-note x="16" y=(px(height - 12.0)) { (self.footer()) }
             }
         };
         svg.into_string()
     }
 
-    fn left_out(&self) -> String {
+    fn footer(&self) -> String {
         let mut parts = vec!["time runs downwards, not to scale".to_owned()];
         if self.routine > 0 {
-            let messages = plural(self.routine as u64, "message");
-            parts.push(format!("{messages} that changed nothing left out (heartbeats and their answers)"));
+            let messages = plural(self.routine as u64, "routine message");
+            parts.push(format!("{messages} omitted (heartbeats and their replies)"));
         }
-        if self.beyond > 0 {
-            parts.push(format!("{} before these left out", plural(self.beyond as u64, "message")));
+        if self.over_limit > 0 {
+            parts.push(format!("{} omitted", plural(self.over_limit as u64, "earlier message")));
         }
         parts.join(" · ")
     }
@@ -231,7 +231,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// The moments at the edge, where there is room; a pause before one is said.
+    /// Draws timestamps in the margin where they fit, and a dotted line at each long pause.
     fn times(&self) -> Markup {
         let mut written_y = f64::MIN;
         let mut last_ns = None;
@@ -269,8 +269,8 @@ impl<'a> Scene<'a> {
         (top, span.to_ns.map_or(self.moments.bottom, |to_ns| self.moments.y(to_ns)).max(top + ROW_PX))
     }
 
-    /// What the spans are, on their lines; of two that begin at about the same time, one below the other.
-    fn words_of_spans(&self) -> Markup {
+    /// Labels the spans along their lines. Labels that would overlap are stacked.
+    fn span_labels(&self) -> Markup {
         let mut written: BTreeMap<usize, f64> = BTreeMap::new();
         html! {
             @for span in &self.spans {
@@ -307,7 +307,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// Beside the head, on the side from which the arrow comes.
+    /// Labels an arrow next to its head, on the sender's side.
     fn label(&self, placed: &Placed<'_>) -> Markup {
         let (_, (x, y)) = self.ends(placed);
         let from_left = placed.arrow.from < placed.arrow.to;
@@ -327,7 +327,7 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// The path of an arrow's head, which points to the second place.
+/// Returns the SVG path of an arrowhead at the second point.
 pub(crate) fn head((x1, y1): (f64, f64), (x2, y2): (f64, f64)) -> String {
     let length = (x2 - x1).hypot(y2 - y1).max(1.0);
     let (dx, dy) = ((x2 - x1) / length, (y2 - y1) / length);
@@ -336,7 +336,7 @@ pub(crate) fn head((x1, y1): (f64, f64), (x2, y2): (f64, f64)) -> String {
     format!("M{} {}L{}L{}Z", px(x2), px(y2), corner(1.0), corner(-1.0))
 }
 
-/// The text, or as much of its beginning as there is room for.
+/// Truncates `text` to fit into `room_px`.
 fn fitted(text: &str, room_px: f64, character_px: f64) -> String {
     let (text, room) = (clean(text), (room_px / character_px) as usize);
     if text.chars().count() <= room {

@@ -1,17 +1,17 @@
-//! [`Rows`] and [`Moments`]: which moment of a diagram is how far down, so that words do not cover each other.
+//! Vertical layout of a space-time diagram: assigns a y coordinate to each instant so that labels do not overlap.
 
 use std::collections::BTreeMap;
 
-/// Where the first moment may begin.
+/// Top of the drawing area.
 pub(super) const TOP_PX: f64 = 74.0;
 pub(super) const ROW_PX: f64 = 15.0;
-/// From here on a pause is drawn as one.
+/// Minimum gap between instants that is drawn as a pause.
 pub(super) const PAUSE_NS: u64 = 20_000_000;
 pub(super) const PAUSE_PX: f64 = 16.0;
 
-/// The moments at which something happens, and how far down each is.
+/// The finished layout.
 pub(super) struct Moments {
-    /// Of each moment: where it begins, and how many rows it has.
+    /// Each instant's y coordinate and number of rows.
     pub(super) rows: BTreeMap<u64, (f64, usize)>,
     pub(super) bottom: f64,
 }
@@ -23,13 +23,13 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// There is such a moment; its first row.
+    /// Registers an instant and returns its first row.
     pub(super) fn touch(&mut self, at_ns: u64) -> usize {
         self.moments.entry(at_ns).or_insert(1);
         0
     }
 
-    /// The next free row at a moment in a gap; gap 1 is between line 0 and line 1.
+    /// Reserves the next free row at an instant in a gap. Gap 1 lies between lines 0 and 1.
     pub(super) fn take(&mut self, at_ns: u64, gap: usize) -> usize {
         let taken = self.taken.entry((at_ns, gap)).or_default();
         let row = *taken;
@@ -56,7 +56,7 @@ impl Rows {
 }
 
 impl Moments {
-    /// How far down a moment is; of one that nothing happens at, the next.
+    /// Returns the y coordinate of the first registered instant at or after `at_ns`.
     pub(super) fn y(&self, at_ns: u64) -> f64 {
         self.rows.range(at_ns..).next().map_or(self.bottom, |(_, (y, _))| *y)
     }

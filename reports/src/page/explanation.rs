@@ -1,5 +1,5 @@
-//! The reasons of the verdict: each violation with its prefix, its longest linearization, the state after it, and the operations in
-//! flight with the model's reason against each.
+//! The section that explains the verdict. For each violation it shows the minimal counterexample, the longest linearization, the resulting
+//! state, and why the model rejects each pending operation.
 
 use labrys_checker::verdict::{
     Candidate, CheckVerdict, Evidence, IsolationAnomaly, NonLinearizable, Step, Validity,
@@ -16,26 +16,26 @@ use crate::facts::{Facts, REASON_LIMIT};
 use crate::summary;
 use crate::violations::{Violation, faults_before, find};
 
-/// Violations that are explained; the others are named.
+/// Maximum number of violations that are explained. The rest are only named.
 const EXPLAINED: usize = 50;
-/// Of these so many are open.
-const OPEN: usize = 1;
-/// Last steps of a linearization that are shown at once.
+/// Number of violations that start expanded.
+const EXPANDED: usize = 1;
+/// Number of final linearization steps that are visible without expanding.
 const STEPS_SHOWN: usize = 10;
-/// Steps that are shown at all; the data of the timeline has the rest.
+/// Maximum number of steps listed. The timeline's data contains the rest.
 const STEPS_LIMIT: usize = 2_000;
-/// What is said of a step.
-const STEP: [&str; 6] = ["position", "operation", "process", "call", "from – to", "state after it"];
-/// Longest text from outside, in characters.
+/// Column headings of the linearization table.
+const STEP_COLUMNS: [&str; 6] = ["position", "operation", "process", "call", "interval", "resulting state"];
+/// Maximum length of untrusted text, in characters.
 const TEXT_LIMIT: usize = 300;
 
-pub(super) fn has_something_to_say(facts: &Facts<'_>) -> bool {
+pub(super) fn is_needed(facts: &Facts<'_>) -> bool {
     let verdict = facts.inputs.verdict;
     verdict.validity != Validity::Valid || !facts.violations.is_empty()
 }
 
 pub(super) fn section(facts: &Facts<'_>) -> Markup {
-    if !has_something_to_say(facts) {
+    if !is_needed(facts) {
         return html! {};
     }
     let rest = facts.violations.get(EXPLAINED..).unwrap_or_default();
@@ -43,7 +43,7 @@ pub(super) fn section(facts: &Facts<'_>) -> Markup {
         section #explanation {
             h2 { @if facts.inputs.verdict.validity == Validity::Unknown { "Why the verdict is unknown" } @else { "Why the run is invalid" } }
             @for (number, violation) in facts.violations.iter().take(EXPLAINED).enumerate() {
-                (violation_article(facts, violation, number < OPEN))
+                (violation_article(facts, violation, number < EXPANDED))
             }
             @if !rest.is_empty() {
                 p { (plural(rest.len() as u64, "more key")) @if rest.len() == 1 { " is" } @else { " are" } " not linearizable: "
@@ -78,18 +78,18 @@ fn violation_article(facts: &Facts<'_>, violation: &Violation<'_>, open: bool) -
             @if !violation.proof.state.is_empty() { p.state { "Then " strong { (summary::state(&shortened(&violation.proof.state, TEXT_LIMIT))) } "." } }
             (candidates(facts, violation.proof))
             (configurations(violation.proof))
-            (lacks(violation.proof))
+            (missing_parts(violation.proof))
         }
     }
 }
 
-/// The few operations that are enough, before all the others.
+/// Renders the minimal counterexample.
 fn minimal(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
     let Some(minimal) = &proof.minimal else { return html! {} };
     html! {
         figure.minimal {
             figcaption {
-                (counterexample::alone(minimal)) " not linearizable"
+                (counterexample::caption_subject(minimal)) " not linearizable"
                 @if !minimal.is_minimal { "; fewer may be enough" }
                 " (the distances are not to scale):"
             }
@@ -103,7 +103,7 @@ fn prefix(facts: &Facts<'_>, violation: &Violation<'_>) -> Markup {
     let proof = violation.proof;
     html! {
         p {
-            "The violation is complete at " strong { (facts.times.time(violation.prefix_end_ns)) }
+            "The violation occurs at " strong { (facts.times.time(violation.prefix_end_ns)) }
             ", when " (operation_link(proof.operation)) " returns (event " (proof.prefix_end) "). "
             (summary::linearized_before(proof, STEPS_SHOWN))
         }
@@ -125,13 +125,13 @@ fn linearization(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
                     p.soft { "The first " (count(before(first))) " are not listed." }
                 }
                 div.scroll { table {
-                    thead { (head(&STEP)) }
+                    thead { (head(&STEP_COLUMNS)) }
                     tbody { @for (number, step) in numbered(first).take(hidden - first) { (step_row(facts, number, step)) } }
                 } }
             }
         }
         div.scroll { table.steps {
-            thead { (head(&STEP)) }
+            thead { (head(&STEP_COLUMNS)) }
             tbody {
                 @for (number, step) in numbered(hidden) { (step_row(facts, number, step)) }
                 @if steps.is_empty() { tr { td colspan="6" { "No operations: this is the initial state." } } }
@@ -144,22 +144,22 @@ fn step_row(facts: &Facts<'_>, number: u64, step: &Step) -> Markup {
     html! { tr data-operation=(step.operation) {
         td.number { (count(number)) }
         td { (operation_link(step.operation)) }
-        (who(facts, step.operation, &step.description))
+        (operation_cells(facts, step.operation, &step.description))
         td { (shortened(&step.state, TEXT_LIMIT)) }
     } }
 }
 
-/// Three cells: process, words, times.
-fn who(facts: &Facts<'_>, index: u64, description: &str) -> Markup {
-    let words = html! { td.what { (shortened(description, TEXT_LIMIT)) } };
+/// Renders an operation's process, description and times as three table cells.
+fn operation_cells(facts: &Facts<'_>, index: u64, description: &str) -> Markup {
+    let description = html! { td.what { (shortened(description, TEXT_LIMIT)) } };
     let Some(position) = find(&facts.operations, index) else {
-        return html! { td { "?" } (words) td.soft { "not in this history" } };
+        return html! { td { "?" } (description) td.soft { "not in this history" } };
     };
     let operation = &facts.operations[position];
     let begin_ns = operation.invoke_time_ns();
     html! {
         td.number { (display_name(operation.process())) }
-        (words)
+        (description)
         td.times {
             (facts.times.time(begin_ns)) " – " (facts.times.end(operation.completion()))
             @if let Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } = operation.completion() {
@@ -171,11 +171,11 @@ fn who(facts: &Facts<'_>, index: u64, description: &str) -> Markup {
 
 fn candidates(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
     let row = |candidate: &Candidate| {
-        let closes = candidate.operation == proof.operation;
-        html! { tr class=[closes.then_some("unplaceable")] data-operation=(candidate.operation) {
+        let is_offending = candidate.operation == proof.operation;
+        html! { tr class=[is_offending.then_some("unplaceable")] data-operation=(candidate.operation) {
             td { "✗ " (operation_link(candidate.operation)) }
-            (who(facts, candidate.operation, &candidate.description))
-            td { (shortened(&candidate.reason, TEXT_LIMIT)) @if closes { " " strong { "← cannot be linearized" } } }
+            (operation_cells(facts, candidate.operation, &candidate.description))
+            td { (shortened(&candidate.reason, TEXT_LIMIT)) @if is_offending { " " strong { "← cannot be linearized" } } }
         } }
     };
     html! {
@@ -184,14 +184,14 @@ fn candidates(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
         } @else {
             div.scroll { table.candidates {
                 caption { "No operation in flight makes #" (proof.operation) " possible" }
-                thead { (head(&["operation", "process", "call", "from – to", "reason"])) }
+                thead { (head(&["operation", "process", "call", "interval", "reason"])) }
                 tbody { @for candidate in proof.candidates.iter().take(STEPS_LIMIT) { (row(candidate)) } }
             } }
         }
     }
 }
 
-/// The other configurations that are possible just before the end of the prefix.
+/// Renders the alternative configurations that were possible just before the violation.
 fn configurations(proof: &NonLinearizable) -> Markup {
     let surviving = &proof.surviving;
     let others = surviving.configurations.get(1..).unwrap_or_default();
@@ -218,15 +218,15 @@ fn configurations(proof: &NonLinearizable) -> Markup {
     }
 }
 
-fn lacks(proof: &NonLinearizable) -> Markup {
+fn missing_parts(proof: &NonLinearizable) -> Markup {
     html! {
         @for cut_short in &proof.cut_short {
-            p.soft { "Missing from this explanation: " (shortened(&crate::surviving::lack(cut_short), TEXT_LIMIT)) }
+            p.soft { "Missing from this explanation: " (shortened(&crate::surviving::missing_part(cut_short), TEXT_LIMIT)) }
         }
     }
 }
 
-/// The violated invariants, with links to their events.
+/// Renders anomalies and violated invariants, with links to their events.
 fn other_evidence(facts: &Facts<'_>, check: &CheckVerdict) -> Markup {
     html! {
         @for evidence in check.all_evidence().take(EXPLAINED * 4) {
@@ -243,18 +243,18 @@ fn other_evidence(facts: &Facts<'_>, check: &CheckVerdict) -> Markup {
     }
 }
 
-/// An anomaly of transactions: who did what, and why that is a contradiction.
+/// Renders a transactional anomaly: its transactions and the dependencies that form its cycle.
 fn anomaly_article(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
     let numbered = (1..).zip(&anomaly.transactions).take(STEPS_LIMIT);
     html! {
         details.violation open {
             summary { (summary::anomaly_title(anomaly)) }
             div.scroll { table {
-                thead { (head(&["transaction", "operation", "process", "micro-operations", "from – to"])) }
+                thead { (head(&["transaction", "operation", "process", "micro-operations", "interval"])) }
                 tbody { @for (number, transaction) in numbered { tr data-operation=(transaction.operation) {
                     td { "T" (number) }
                     td { (operation_link(transaction.operation)) }
-                    (who(facts, transaction.operation, &transaction.description))
+                    (operation_cells(facts, transaction.operation, &transaction.description))
                 } } }
             } }
             @if anomaly.dependencies.is_empty() {
@@ -270,7 +270,7 @@ fn anomaly_article(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
                     @if let Some(picture) = cycle::svg(anomaly) { (picture) }
                 }
             }
-            @if !anomaly.is_shortest { p.soft { "There may be a shorter cycle: the search was too long." } }
+            @if !anomaly.is_shortest { p.soft { "A shorter cycle may exist: the search reached its limit." } }
         }
     }
 }

@@ -1,9 +1,7 @@
-//! `index.html`: the whole report of a run on one page. The page needs no network. Without JavaScript it can still be read.
+//! Renders `index.html`, a self-contained page that needs no network and is readable without JavaScript.
 //!
-//! The order of the sections: the verdict, how to repeat the run, the reasons of the verdict, the timeline, operations and faults, the rest.
-//! A section that has nothing to say is left out.
-//! The sections are in `sections`, the explanation of violations in `explanation`; the timeline is drawn by the script in
-//! `assets/`, from the data of [`crate::columns`].
+//! It shows the verdict, the repeat command, the explanation, the timeline, operations and faults, and then the remaining details. Empty
+//! sections are omitted. The scripts in `assets/` draw the interactive timeline from the data of [`crate::columns`].
 
 mod explanation;
 mod sections;
@@ -25,7 +23,7 @@ const SCRIPT: [&str; 4] = [
     include_str!("../assets/timeline.js"),
 ];
 
-/// The page. The pictures are SVG made by this crate, and stand in it as they are.
+/// Renders the page. The SVGs in `pictures` come from this crate, so they are embedded without escaping.
 pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
     let run = facts.inputs.run;
     let verdict = facts.inputs.verdict;
@@ -64,7 +62,7 @@ pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
     page.into_string()
 }
 
-/// The class that colours what carries a verdict.
+/// Returns the CSS class that colours a result.
 fn validity_class(validity: Validity) -> &'static str {
     match validity {
         Validity::Valid => "valid",
@@ -73,13 +71,13 @@ fn validity_class(validity: Validity) -> &'static str {
     }
 }
 
-/// A verdict as a small sign with its word.
+/// Renders a result as a small coloured label.
 fn badge(validity: Validity) -> Markup {
     html! { span.badge.(validity_class(validity)) { (summary::word(validity)) } }
 }
 
 fn navigation(facts: &Facts<'_>) -> Markup {
-    let explained = explanation::has_something_to_say(facts);
+    let explained = explanation::is_needed(facts);
     html! {
         nav aria-label="Sections" {
             @if explained { a href="#explanation" { "Explanation" } }
@@ -95,7 +93,7 @@ fn navigation(facts: &Facts<'_>) -> Markup {
     }
 }
 
-/// `key=7` as the part of an address after `#`, percent-encoded.
+/// Returns the URL fragment that selects a key, e.g. `#key=7`, percent-encoded.
 fn key_fragment(key: &str) -> String {
     let mut fragment = String::from("#key=");
     for byte in key.bytes() {
@@ -117,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_in_addresses_are_percent_encoded() {
+    fn key_fragments_are_percent_encoded() {
         assert_eq!(key_fragment("7"), "#key=7");
         assert_eq!(key_fragment("\"ä b\"&<"), "#key=%22%C3%A4%20b%22%26%3C");
     }

@@ -1,4 +1,4 @@
-//! The sections of the page, but for the explanation.
+//! All sections of the page except the explanation.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
 use crate::faults::Fault;
 use crate::summary::{self, milliseconds};
 
-/// Rows of a table that are shown at once; more are behind a click.
+/// Number of table rows that are visible without expanding.
 const ROWS_SHOWN: usize = 30;
-/// Valid keys whose links are shown at once.
+/// Number of valid keys that are visible without expanding.
 const KEYS_SHOWN: usize = 200;
-/// Keys for which there is a link at all; the timeline's own choice has the rest.
+/// Maximum number of key links. The timeline's key selector has all keys.
 const KEYS_LIMIT: usize = 5_000;
-/// Rows for observations at all.
+/// Maximum number of observations listed.
 const OBSERVATIONS_LIMIT: usize = 1_000;
-/// Longest text from outside in a table, in characters.
+/// Maximum length of untrusted text in a table, in characters.
 const TEXT_LIMIT: usize = 300;
 
 pub(super) fn headline(facts: &Facts<'_>) -> Markup {
@@ -37,7 +37,7 @@ pub(super) fn headline(facts: &Facts<'_>) -> Markup {
             dl.repeat {
                 @if let Some(seed) = run.seed { dt { "Seed" } dd { code { (seed) } } }
                 @if !run.started.is_empty() { dt { "Started" } dd { time datetime=(display_name(&run.started)) { (display_name(&run.started)) } } }
-                dt { "Lasted" } dd { (facts.times.duration(facts.end_ns)) }
+                dt { "Duration" } dd { (facts.times.duration(facts.end_ns)) }
                 @for (what, address) in &run.files { dt { (display_name(what)) } dd { a href=(text::line(address)) { (text::line(address)) } } }
                 @if !run.command.is_empty() {
                     dt { "Repeat" }
@@ -94,8 +94,8 @@ fn functions(facts: &Facts<'_>) -> Markup {
     };
     html! {
         table {
-            caption { "Operations, and the latency of those that ended ok" }
-            thead { (head(&["function", "ok", "fail", "info", "median", "99 %", "slowest"])) }
+            caption { "Operation counts, and latency of successful operations" }
+            thead { (head(&["function", "ok", "fail", "info", "median", "p99", "max"])) }
             tbody { @for (name, f) in &facts.functions { (row(name, f.outcomes, measured.then_some(&f.latency_us))) } }
             @if facts.functions.len() > 1 { tfoot { (row("all", facts.outcomes(), None)) } }
             @if facts.functions.is_empty() { tbody { tr { td colspan="7" { "No operations." } } } }
@@ -194,7 +194,7 @@ fn coverage(facts: &Facts<'_>) -> Markup {
     html! {
         @if !rows.is_empty() {
             (table("Fault coverage by kind", &["kind", "planned", "applied", "took effect", "active for",
-                "operations in that time", "not ok", "slow"], &rows))
+                "operations while active", "not ok", "slow"], &rows))
         }
         @if let Some(ms) = facts.recovery_ms.filter(|_| !facts.faults.is_empty()) {
             p { "The system recovered " (milliseconds(ms)) " after the last fault was undone." }
@@ -202,12 +202,12 @@ fn coverage(facts: &Facts<'_>) -> Markup {
     }
 }
 
-/// The names of columns.
+/// Renders a header row.
 pub(super) fn head(columns: &[&str]) -> Markup {
     html! { tr { @for name in columns { th scope="col" { (name) } } } }
 }
 
-/// A table of which the first rows are shown, and the rest on request.
+/// Renders a table whose rows beyond [`ROWS_SHOWN`] are collapsed.
 fn table(caption: &str, columns: &[&str], rows: &[Markup]) -> Markup {
     let head = head(columns);
     let (shown, hidden) = rows.split_at(rows.len().min(ROWS_SHOWN));
@@ -224,7 +224,7 @@ fn table(caption: &str, columns: &[&str], rows: &[Markup]) -> Markup {
     }
 }
 
-/// The place of the interactive timeline. Without a script, and on paper, the picture stands in it.
+/// Renders the container of the interactive timeline, with the static SVG as a fallback for print and for browsers without JavaScript.
 pub(super) fn timeline(facts: &Facts<'_>, svg: &str) -> Markup {
     html! {
         section #timeline {
@@ -241,7 +241,7 @@ pub(super) fn timeline(facts: &Facts<'_>, svg: &str) -> Markup {
     }
 }
 
-/// A plot over time; of a history without times it would say nothing.
+/// Renders a plot over time, or a note if the history has no times.
 pub(super) fn plot(facts: &Facts<'_>, id: &str, title: &str, svg: &str) -> Markup {
     html! {
         section.plot id=(id) {

@@ -1,5 +1,5 @@
-//! The page in a real browser: headless Chromium runs the script and prints the document, whose body then says how it
-//! went. Skipped, with a line that says so, where there is no Chromium.
+//! Tests the page in headless Chromium, which runs the script and dumps the DOM. The script reports its status in attributes of the
+//! body. Skipped, with a line that says so, where there is no Chromium.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ struct Opened {
 }
 
 impl Opened {
-    /// Opens a page at a place of it.
+    /// Opens a page at a URL fragment.
     fn page(browser: &str, rendered: &Rendered, fragment: &str) -> Opened {
         let directory = tempfile::tempdir().unwrap();
         let path: PathBuf = directory.path().join("index.html");
@@ -50,7 +50,7 @@ impl Opened {
         Opened { dom: dumped(browser, &directory.path().join("profile"), &address) }
     }
 
-    /// What the script wrote into the body's attribute `data-…`.
+    /// Returns the body's attribute `data-NAME`.
     fn status(&self, name: &str) -> &str {
         let body = &self.dom[self.dom.find("<body").unwrap()..];
         let (_, value) =
@@ -91,7 +91,7 @@ fn a_violation_opens_at_its_key_and_its_window() {
 }
 
 #[test]
-fn an_address_filters_by_key_and_selects_an_operation() {
+fn a_url_fragment_filters_by_key_and_selects_an_operation() {
     let Some(browser) = chromium() else { return };
     let run = run();
     let rendered = run.rendered();

@@ -1,5 +1,5 @@
-//! What CI pipelines read. The published schemas are `junit-10.xsd` of Jenkins's xUnit plugin and `sarif-schema-2.1.0.json`. Their rules that
-//! matter here are assertions.
+//! Tests the CI formats. The published schemas are `junit-10.xsd` of Jenkins's xUnit plugin and `sarif-schema-2.1.0.json`. Their relevant rules
+//! are restated here as assertions.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -118,7 +118,7 @@ fn markdown_explains_what_is_not_valid_first() {
 }
 
 #[test]
-fn the_numbers_of_a_campaign_are_not_called_valid_below_its_failure() {
+fn run_counts_of_a_failed_campaign_are_not_labelled_valid() {
     let numbers = "Runs: 3, valid: 2, new failures: 1";
     let ran = Case::new("the campaign ran", "", Some(Validity::Valid), numbers, "");
     let failed = Case::new("replicas-agree", "", Some(Validity::Invalid), "n1 and n2 differ.", "");
@@ -214,7 +214,7 @@ fn many_invalid_keys_share_a_case() {
     let keys: Vec<PartitionVerdict> = (0..50).map(|number| key(number, "stale")).collect();
     let cases = suite("a.edn", None, vec![check("linearizable", Validity::Invalid, "stale", keys)]).cases;
     assert_eq!(cases.len(), 21);
-    assert_eq!(cases[20].reason, "Not valid either: 30 more keys.");
+    assert_eq!(cases[20].reason, "… and 30 more keys not valid.");
     assert!(cases.iter().all(|case| case.validity == Some(Validity::Invalid)));
 }
 
@@ -226,7 +226,7 @@ fn a_verdict_that_no_key_explains_has_its_own_case() {
     assert_eq!((cases[0].part.as_str(), cases[0].reason.as_str()), ("", "No time was left."));
 }
 
-/// Results with text that XML, Markdown or a URI could misunderstand, and with names that repeat.
+/// Results with duplicate names, and with characters that are special in XML, Markdown or URIs.
 fn difficult() -> Vec<Suite> {
     let nasty = "]]> </failure> <b> & \"x\" 'y' \u{1b}[31m \u{0} \u{fffe} ```\n``` ::error::";
     let checks = vec![
@@ -243,7 +243,7 @@ fn difficult() -> Vec<Suite> {
 }
 
 #[test]
-fn junit_escapes_text_from_outside_and_has_no_name_twice() {
+fn junit_escapes_untrusted_text_and_has_unique_names() {
     let xml = junit(&difficult());
     assert!(xml.chars().all(|letter| letter == '\n' || !letter.is_control()), "{xml:?}");
     let tags = xml.split('<').skip(1).map(|rest| rest.split([' ', '>']).next().unwrap());
@@ -256,7 +256,7 @@ fn junit_escapes_text_from_outside_and_has_no_name_twice() {
     assert_eq!(names.len(), 7, "GitLab ignores a test whose name is there twice: {names:?}");
 }
 
-/// The properties that the schema of SARIF requires, and others that it has, of the objects that we write. It allows no others.
+/// The required and optional properties of each SARIF object that we write. The schema allows no others.
 const SARIF: &[(&str, &[&str], &[&str])] = &[
     ("", &["version", "runs"], &["$schema"]),
     ("runs", &["tool"], &["invocations", "results"]),
@@ -277,7 +277,7 @@ const SARIF: &[(&str, &[&str], &[&str])] = &[
     ("help", &["text"], &[]),
 ];
 
-fn keeps_the_schema(name: &str, value: &Value) {
+fn assert_matches_schema(name: &str, value: &Value) {
     match value {
         Value::Object(fields) => {
             let (_, required, optional) =
@@ -285,10 +285,10 @@ fn keeps_the_schema(name: &str, value: &Value) {
             assert!(required.iter().all(|field| fields.contains_key(*field)), "{name}: {value}");
             for (field, value) in fields {
                 assert!(required.contains(&field.as_str()) || optional.contains(&field.as_str()), "{field}");
-                keeps_the_schema(field, value);
+                assert_matches_schema(field, value);
             }
         }
-        Value::Array(elements) => elements.iter().for_each(|element| keeps_the_schema(name, element)),
+        Value::Array(elements) => elements.iter().for_each(|element| assert_matches_schema(name, element)),
         Value::String(text) => match name {
             "level" => assert!(["error", "warning"].contains(&text.as_str())),
             "uri" => {
@@ -301,9 +301,9 @@ fn keeps_the_schema(name: &str, value: &Value) {
 }
 
 #[test]
-fn sarif_keeps_the_rules_of_its_schema() {
+fn sarif_matches_its_schema() {
     let log: Value = serde_json::from_str(&sarif(&difficult())).unwrap();
-    keeps_the_schema("", &log);
+    assert_matches_schema("", &log);
     let run = &log["runs"][0];
     let rules: Vec<&Value> =
         run["tool"]["driver"]["rules"].as_array().unwrap().iter().map(|rule| &rule["id"]).collect();
@@ -317,7 +317,7 @@ fn sarif_keeps_the_rules_of_its_schema() {
 }
 
 #[test]
-fn text_from_outside_ends_no_block_of_markdown_and_begins_no_annotation() {
+fn untrusted_text_cannot_close_a_code_block_or_start_an_annotation() {
     let text = markdown(&difficult());
     assert!(text.contains("\n````text\n"), "a longer fence than any in the evidence: {text}");
     let lines = annotations(&difficult());

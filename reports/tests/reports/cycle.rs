@@ -1,4 +1,4 @@
-//! The picture of a cycle of transactions, as it stands in the page.
+//! Tests the dependency cycle as it is embedded in the page.
 
 use labrys_checker::verdict::{
     CheckVerdict, Evidence, InvolvedTransaction, IsolationAnomaly, TransactionDependency, Validity, Verdict,
@@ -9,7 +9,7 @@ use labrys_reports::{Inputs, RunDescription};
 
 use crate::support::check;
 
-/// The page about a cycle of transactions that did this. None of them saw a write of the next one.
+/// Renders a cycle of transactions with these descriptions, each of which misses a write of the next.
 fn page(descriptions: &[&str]) -> String {
     let number = descriptions.len();
     let transactions = (0..).zip(descriptions).map(|(operation, description)| InvolvedTransaction {
@@ -43,7 +43,7 @@ fn page(descriptions: &[&str]) -> String {
     render(&inputs).expect("a report").index_html
 }
 
-/// The picture in a page, one element a line.
+/// Extracts the SVG from a page, with one element per line.
 fn picture(page: &str) -> Option<String> {
     let begin = page.find("<svg class=\"cycle\"")?;
     let (picture, _) = page[begin..].split_once("</svg>")?;
@@ -79,7 +79,7 @@ fn each_transaction_has_an_arrow_to_the_next_one_and_the_last_to_the_first() {
 }
 
 #[test]
-fn texts_are_cut_into_lines_that_do_not_touch() {
+fn wrapped_lines_do_not_overlap() {
     let long = "append :key <1>, ".repeat(40);
     let picture = picture(&page(&[&long, "x", &long, &"&".repeat(99), "y"])).unwrap();
     assert_eq!(picture.matches("class=\"head\"").count(), 5);

@@ -24,7 +24,9 @@ fn poison() -> String {
 
 /// Returns the JSON pointers of all leaves of `value`.
 fn leaves(value: &Value, pointer: &str) -> Vec<String> {
-    let below = |name: String, child| leaves(child, &format!("{pointer}/{name}"));
+    let below = |name: String, child| {
+        leaves(child, &format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1")))
+    };
     match value {
         Value::Array(items) => {
             items.iter().enumerate().take(3).flat_map(|(n, item)| below(n.to_string(), item)).collect()

@@ -1,4 +1,4 @@
-//! The diagram of messages.
+//! Tests the space-time diagram.
 
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
 
@@ -28,17 +28,17 @@ fn diagram() -> Diagram {
 }
 
 #[test]
-fn a_diagram_is_drawn_as_before() {
+fn the_diagram_matches_its_snapshot() {
     insta::assert_snapshot!("lamport", svg(&diagram(), Window::whole(100)));
 }
 
 #[test]
-fn what_is_routine_outside_of_the_window_or_beyond_the_limit_is_left_out_and_counted() {
+fn omitted_messages_are_counted() {
     let whole = svg(&diagram(), Window::whole(100));
-    assert!(whole.contains("1 message that changed nothing left out"), "{whole}");
+    assert!(whole.contains("1 routine message omitted"), "{whole}");
     assert!(!whole.contains("not there"));
     let last = svg(&diagram(), Window::whole(1));
-    assert!(last.contains("3 messages before these left out"), "{last}");
+    assert!(last.contains("3 earlier messages omitted"), "{last}");
     assert!(last.contains("entries 1–1") && !last.contains("vote granted"));
     let early = svg(&diagram(), Window { from_ns: 0, to_ns: 10_000_000, messages: 100 });
     assert!(early.contains("vote granted") && !early.contains("entries 1–1"));
@@ -53,7 +53,7 @@ fn a_lost_message_has_a_cross_and_no_head() {
 }
 
 #[test]
-fn an_arrow_without_words_takes_no_row_from_those_that_have_some() {
+fn an_unlabelled_arrow_takes_no_row() {
     let heads = |label: &str| {
         let mut diagram = diagram();
         diagram.messages = vec![arrow(0, 1, 1, 5, "first"), arrow(2, 1, 1, 5, label)];
@@ -68,7 +68,7 @@ fn an_arrow_without_words_takes_no_row_from_those_that_have_some() {
 }
 
 #[test]
-fn words_from_outside_are_escaped_and_nothing_at_all_can_be_drawn() {
+fn labels_are_escaped_and_an_empty_diagram_renders() {
     let svg_of = |diagram: &Diagram| svg(diagram, Window::whole(9));
     let drawn = svg_of(&diagram());
     assert!(drawn.contains("lost &lt;votes&gt; &amp; &quot;others&quot;") && !drawn.contains("<votes>"));

@@ -1,4 +1,4 @@
-//! The crate's integration tests: what a reader of a report sees.
+//! Integration tests of the rendered outputs.
 
 mod browser;
 mod ci;

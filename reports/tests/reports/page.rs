@@ -22,14 +22,14 @@ fn nothing_checked() -> Verdict {
     Verdict::of(Vec::new())
 }
 
-/// From the opening of the element with that id to the end of the section.
+/// Returns the HTML from the element with this ID to the end of its section.
 fn section<'a>(page: &'a str, id: &str) -> &'a str {
     let begin = page.find(&format!("id=\"{id}\"")).unwrap_or_else(|| panic!("no section {id}"));
     let length = page[begin..].find("</section>").unwrap();
     &page[begin..begin + length]
 }
 
-/// One tag a line, so that a snapshot can be read.
+/// Inserts line breaks to make a snapshot readable.
 fn lines(html: &str) -> String {
     let rows = html.replace("<tr", "\n<tr").replace("<p", "\n<p").replace("<d", "\n<d").replace("<h", "\n<h");
     rows.replace("</table>", "\n</table>").replace("<summary", "\n<summary")
@@ -92,7 +92,7 @@ fn the_page_needs_no_network() {
 }
 
 #[test]
-fn the_same_inputs_give_the_same_bytes() {
+fn rendering_is_deterministic() {
     assert_eq!(run().rendered(), run().rendered());
 }
 
@@ -133,7 +133,7 @@ fn an_undecided_check_without_partitions_gives_its_reason() {
     );
 }
 
-/// A history and a verdict in which everything that can be text is hostile.
+/// A run in which every string is hostile.
 pub fn hostile_run() -> (History, Verdict, RunDescription) {
     let text = || Value::from(HOSTILE);
     let mut invoke = Event::new(0, 1_000, Process::Client(0), EventKind::Invoke, HOSTILE, text());
@@ -218,14 +218,14 @@ fn hostile_text_stays_text() {
 }
 
 #[test]
-fn evidence_that_the_history_does_not_have_is_shown_as_far_as_it_goes() {
+fn evidence_missing_from_the_history_is_still_rendered() {
     let (_, verdict, _) = hostile_run();
     let rendered = render(&History::default(), &verdict);
     assert!(section(&rendered.index_html, "explanation").contains("not in this history"));
 }
 
 #[test]
-fn a_verdict_of_a_newer_release_is_drawn_without_what_is_unknown() {
+fn unknown_fields_of_a_newer_verdict_are_ignored() {
     let json = r#"{"schema":1,"labrys_version":"9.0.0","validity":"valid","later":1,
         "checks":[{"checker":"linearizable","validity":"valid","new":{"x":[]},
         "partitions":[{"key":null,"validity":"valid","algorithm":"new","operations":3}]}]}"#;
@@ -242,7 +242,7 @@ fn a_hundred_thousand_operations_fit_into_ten_megabytes() {
 }
 
 #[test]
-fn values_that_only_grow_are_cut_before_the_page_grows_without_bound() {
+fn growing_values_are_truncated_to_bound_the_page() {
     let event = |index: u64| {
         let number = index.cast_signed() / 2;
         let list = || Value::Vector((0..number).map(|n| Value::Int(1_000_000 * number + n)).collect());

@@ -1,4 +1,4 @@
-//! The terminal's text, word for word.
+//! The exact text of the terminal summary.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ fn a_violation_is_explained_in_words() {
 }
 
 #[test]
-fn faults_between_the_last_right_operation_and_the_wrong_one_are_named() {
+fn faults_just_before_the_violation_are_named() {
     let client = |index: u64, kind, f: &str, value| {
         Event::new(index, index * 1_000, Process::Client(0), kind, f, Value::Int(value))
     };
@@ -83,16 +83,17 @@ fn retries_are_counted_or_not_exercised_only_if_the_clients_report_them() {
         run.history = History::from_validated(events);
         text(&run.inputs(), None, Colour::Never)
     };
-    assert!(with_retries(7).contains("retries of writes in doubt: 7\n"));
+    assert!(with_retries(7).contains("retries of indeterminate writes: 7\n"));
     assert!(
-        with_retries(0)
-            .contains("not exercised: retries of writes in doubt (try --nemesis partition-client-replies")
+        with_retries(0).contains(
+            "not exercised: retries of indeterminate writes (try --nemesis partition-client-replies"
+        )
     );
     assert!(!text(&valid_run().inputs(), None, Colour::Never).contains("retries"));
 }
 
 #[test]
-fn a_family_that_was_never_injected_is_to_be_asked_for_alone() {
+fn a_fault_kind_without_effect_gets_a_suggestion() {
     let with_pauses = |applied: u64| {
         let mut run = valid_run();
         let mut coverage = check("fault-coverage", Validity::Valid, "", vec![]);
@@ -107,7 +108,7 @@ fn a_family_that_was_never_injected_is_to_be_asked_for_alone() {
 }
 
 #[test]
-fn a_leader_that_stays_is_not_exercised_also_if_the_system_shows_no_terms() {
+fn missing_leader_changes_are_reported_even_without_terms() {
     let with_primaries = |most: usize| {
         let mut run = valid_run();
         let mut events = run.history.events().to_vec();
@@ -119,13 +120,11 @@ fn a_leader_that_stays_is_not_exercised_also_if_the_system_shows_no_terms() {
     };
     let (one, three) = (with_primaries(1), with_primaries(3));
     assert!(
-        one.contains(
-            "not exercised: changes of the leader (if the system has failover, try --nemesis kill:leader"
-        ),
+        one.contains("not exercised: leader changes (if the system has failover, try --nemesis kill:leader"),
         "{one}"
     );
     assert!(!one.contains("--rate"), "no rate helps without a change: {one}");
-    assert!(three.contains("  changes of the leader: 2, reads during a change: "), "{three}");
+    assert!(three.contains("  leader changes: 2, reads during a leader change: "), "{three}");
 }
 
 #[test]

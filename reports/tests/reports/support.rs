@@ -1,4 +1,4 @@
-//! A made-up run of ten clients and five registers under faults and changes of the leader, with one stale read. Its verdict is that of
+//! A synthetic run of ten clients and five registers under faults and leader changes, with one stale read. Its verdict is that of
 //! `labrys check --all --initial 0 --json history.jsonl`.
 
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ pub fn run() -> Run {
     }
 }
 
-/// The same without the check that finds the stale read.
+/// The same run without the check that finds the stale read.
 pub fn valid_run() -> Run {
     let mut run = run();
     run.verdict.checks.retain(|check| check.validity == Validity::Valid);
@@ -51,7 +51,7 @@ pub fn valid_run() -> Run {
     run
 }
 
-/// The same, and then its 400 operations again and again, until there are 100,000.
+/// The same run with its 400 operations repeated until there are 100,000.
 pub fn large_run() -> Run {
     let mut run = run();
     let mut events = run.history.events().to_vec();
