@@ -243,7 +243,7 @@ fn detached(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 fn unknown_listener(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
     let node = &testbed.config().nodes[0];
-    let host = LocalHost::new(&node.name, node.address, &node.namespace(), &node.directory)?;
+    let host = local_host(node)?;
     host.start_daemon(&shell(directory_of(arguments)?, "exec sleep 1000"))?;
     same("without a listener", host.has_unknown_listener(7000)?, false)?;
     let _listener = host.in_network(|| TcpListener::bind((node.address, 7000)))??;
