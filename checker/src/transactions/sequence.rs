@@ -121,7 +121,8 @@ fn verify(accesses: &Accesses, known: &Graph, is_exclusive: bool, order: &[u32])
         for &key in accesses.writes(operation) {
             let previous = std::mem::replace(&mut last_writers[key as usize], operation);
             if is_exclusive && previous != INITIAL {
-                let start = accesses.first_of(operation / 2);
+                // An indeterminate transaction has no first half.
+                let start = operation - u32::from(accesses.is_known(operation));
                 require(positions[previous as usize] < positions[start as usize], "writers do not overlap")?;
             }
         }
