@@ -187,12 +187,12 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
     };
     if steps.is_empty() && proof.state.is_empty() {
         // The verdict has no linearization of the preceding operations.
-        let _ = writeln!(out, "  The violation occurs{at}, with event {}.", proof.prefix_end);
+        let _ = writeln!(out, "  The violation occurs{at} with event {}.", proof.prefix_end);
         return missing_parts(out, proof);
     }
     let _ = writeln!(
         out,
-        "  The violation occurs{at}, when #{} returns (event {}). {}",
+        "  The violation occurs{at} when #{} returns (event {}). {}",
         proof.operation,
         proof.prefix_end,
         linearized_before(proof, STEPS_SHOWN)
