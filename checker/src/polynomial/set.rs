@@ -137,7 +137,7 @@ impl Set {
                 Some(remove) => schedule.place_removed(value, remove)?,
             }
         }
-        Some(schedule.to_order())
+        Some(schedule.into_order())
     }
 }
 
@@ -265,7 +265,7 @@ impl Schedule<'_> {
         Some(())
     }
 
-    fn to_order(self) -> Vec<u32> {
+    fn into_order(self) -> Vec<u32> {
         let order = sorted_by_rank(self.steps.len(), self.ranked.end, |step| self.steps[step].0);
         order.into_iter().map(|step| self.steps[step as usize].1).collect()
     }
