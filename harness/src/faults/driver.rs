@@ -536,7 +536,7 @@ mod tests {
         let failure = fixture.driver.failure().expect("a failure").to_string();
         assert!(failure.contains("no response for "), "{failure}");
         let error = fixture.driver.heal(&fixture.sink, Duration::ZERO).expect_err("it is gone").to_string();
-        assert!(error.contains("has ended"), "{error}");
+        assert!(error.contains("the nemesis exited"), "{error}");
         fixture.driver.finish().expect("there is nothing left to end");
     }
 }

@@ -123,7 +123,7 @@ fn unsupported_faults_are_refused_and_change_nothing() {
         let full = Fault::Disk { target: vec!["n1".to_owned()], fault: DiskFault::Full };
         for (id, fault) in (0..).zip([full, without_power(PowerLoss::Torn)]) {
             let report = stage.refused(id, fault);
-            let why = "a real file system loses power, and all that is lost by that";
+            let why = "ext4 supports only plain power cuts";
             let is_refused_with_reason = report.failures.iter().any(|failure| failure.detail.contains(why));
             assert!(is_refused_with_reason && !report.evidence.took_effect, "{report:?}");
         }
