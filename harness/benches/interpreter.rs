@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use labrys_harness::interpreter::{Equipment, EventSink, Interpreter, InterpreterConfig, NoNemesis, Stop};
+use labrys_harness::interpreter::{Components, EventSink, Interpreter, InterpreterConfig, NoNemesis, Stop};
 use labrys_history::{Draft, EventKind, MonotonicClock, Process, Recorder};
 use labrys_workloads::WorkloadOptions;
 use labrys_workloads::clients::no_op::NoOp;
@@ -59,11 +59,11 @@ fn interpreted(
     let clock = MonotonicClock::start();
     let recorder = Arc::new(recorder(directory, clock));
     let sink: Arc<dyn EventSink> = recorder.clone();
-    let equipment = Equipment { clients, nemesis: Arc::new(NoNemesis), sink, clock: Arc::new(clock) };
+    let components = Components { clients, nemesis: Arc::new(NoNemesis), sink, clock: Arc::new(clock) };
     let config = InterpreterConfig { client_threads: threads, ..InterpreterConfig::default() };
     let begun = Instant::now();
     let run = async move {
-        let mut interpreter = Interpreter::new(&config, equipment);
+        let mut interpreter = Interpreter::new(&config, components);
         let mut generator = register(threads).limit(operations).boxed();
         interpreter.run(&mut generator, &Stop::new()).await.expect("nothing goes wrong");
         assert_eq!(interpreter.counters().now()[0], operations);

@@ -49,14 +49,14 @@ struct Shared {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Means {
+pub struct Limits {
     pub time_limit: Duration,
     pub memory_limit_bytes: usize,
 }
 
 impl FailFast {
     /// Returns whether this model can be checked online. Transactions and bank accounts need the whole history.
-    pub fn can_follow(model: &str) -> bool {
+    pub fn supports(model: &str) -> bool {
         models::find(model, None).is_ok()
     }
 
@@ -64,14 +64,14 @@ impl FailFast {
     pub fn start(
         sink: Arc<dyn EventSink>,
         model: &str,
-        means: Means,
+        limits: Limits,
         stop: Stop,
     ) -> Result<Arc<FailFast>, ModelChoiceError> {
         let model = models::find(model, None)?;
         let (sender, events) = channel();
         let shared = Arc::new(Shared::default());
         let thread_shared = Arc::clone(&shared);
-        let thread = std::thread::spawn(move || check_events(model, &events, &thread_shared, means, &stop));
+        let thread = std::thread::spawn(move || check_events(model, &events, &thread_shared, limits, &stop));
         let queue = Mutex::new(Some(sender));
         Ok(Arc::new(FailFast { sink, queue, shared, thread: Mutex::new(Some(thread)) }))
     }
@@ -109,7 +109,7 @@ fn check_events(
     model: Linearizable,
     events: &Receiver<Event>,
     shared: &Shared,
-    means: Means,
+    limits: Limits,
     stop: &Stop,
 ) -> OnlineOutcome {
     let started = Instant::now();
@@ -117,8 +117,8 @@ fn check_events(
     let step_began_ns = AtomicU64::new(0);
     let clock = || Duration::from_nanos(nanoseconds() - step_began_ns.load(Ordering::Relaxed));
     let budget = Budget { cancelled: Some(&shared.is_cancelled), ..Budget::unlimited() };
-    let budget = budget.with_memory_limit_bytes(means.memory_limit_bytes);
-    let mut online = model.online(budget.with_time_limit(&clock, means.time_limit));
+    let budget = budget.with_memory_limit_bytes(limits.memory_limit_bytes);
+    let mut online = model.online(budget.with_time_limit(&clock, limits.time_limit));
     for event in events {
         if shared.is_cancelled.load(Ordering::Relaxed) {
             break;
@@ -130,7 +130,7 @@ fn check_events(
         match online.event(&event) {
             Ok(Status::Fine) => {}
             Ok(Status::Violated(violation)) => {
-                stop.give();
+                stop.request();
                 return OnlineOutcome::Violated(violation.clone());
             }
             Ok(Status::Unknown(_)) if shared.is_cancelled.load(Ordering::Relaxed) => break,
@@ -149,11 +149,11 @@ mod tests {
     use super::*;
     use crate::interpreter::MemorySink;
 
-    const MEANS: Means = Means { time_limit: Duration::from_secs(60), memory_limit_bytes: 1 << 30 };
+    const LIMITS: Limits = Limits { time_limit: Duration::from_secs(60), memory_limit_bytes: 1 << 30 };
 
-    fn checking(means: Means, stop: &Stop) -> Arc<FailFast> {
+    fn checking(limits: Limits, stop: &Stop) -> Arc<FailFast> {
         let sink = Arc::new(MemorySink::new(Arc::new(MonotonicClock::start())));
-        FailFast::start(sink, "cas-register", means, stop.clone()).expect("a known model")
+        FailFast::start(sink, "cas-register", limits, stop.clone()).expect("a known model")
     }
 
     fn operate(sink: &FailFast, f: &str, invoked: Value, value: Value) {
@@ -166,12 +166,12 @@ mod tests {
     #[tokio::test]
     async fn the_first_violation_stops_the_run_and_is_named() {
         let stop = Stop::new();
-        let sink = checking(MEANS, &stop);
+        let sink = checking(LIMITS, &stop);
         operate(&sink, "write", Value::Int(1), Value::Int(1));
         operate(&sink, "read", Value::Nil, Value::Int(2));
         // An event is checked only after a later one arrives.
         operate(&sink, "read", Value::Nil, Value::Int(1));
-        stop.given().await;
+        stop.requested().await;
         let expected = Violation { key: Some(Value::Int(1)), prefix_end: 3, operation: 2 };
         assert_eq!(sink.finish(), OnlineOutcome::Violated(expected));
         operate(&sink, "read", Value::Nil, Value::Int(1));
@@ -181,19 +181,19 @@ mod tests {
     #[tokio::test]
     async fn a_linearizable_history_does_not_stop_the_run() {
         let stop = Stop::new();
-        let sink = checking(MEANS, &stop);
+        let sink = checking(LIMITS, &stop);
         for value in 0..1000 {
             operate(&sink, "write", Value::Int(value), Value::Int(value));
             operate(&sink, "read", Value::Nil, Value::Int(value));
         }
         assert_eq!(sink.finish(), OnlineOutcome::Fine);
-        assert!(!stop.is_given());
+        assert!(!stop.is_requested());
     }
 
     #[tokio::test]
     async fn an_exhausted_budget_ends_the_check_but_not_the_run() {
         let stop = Stop::new();
-        let sink = checking(Means { memory_limit_bytes: 0, ..MEANS }, &stop);
+        let sink = checking(Limits { memory_limit_bytes: 0, ..LIMITS }, &stop);
         let has_ended = || sink.thread.lock().unwrap().as_ref().is_none_or(JoinHandle::is_finished);
         while !has_ended() {
             operate(&sink, "write", Value::Int(1), Value::Int(1));
@@ -203,6 +203,6 @@ mod tests {
             OnlineOutcome::GaveUp(reason) => assert!(reason.contains("memory limit"), "{reason}"),
             other => panic!("{other:?}"),
         }
-        assert!(!stop.is_given());
+        assert!(!stop.is_requested());
     }
 }

@@ -14,6 +14,7 @@
 //! The machines are in `labrys-testbed`, the checkers in `labrys-checker`, and the reports in `labrys-reports`.
 
 pub mod config;
+mod deployment;
 pub mod doctor;
 mod fail_fast;
 pub mod faults;
@@ -22,7 +23,6 @@ pub mod interrupt;
 mod liveness;
 pub mod memory;
 pub mod progress;
-mod rig;
 pub mod run_directory;
 pub mod runner;
 pub mod swarm;

@@ -35,7 +35,7 @@ pub(crate) async fn liveness(
     });
     let node = tokio::select! {
         node = node => node,
-        () = stop.given() => return Ok(None),
+        () = stop.requested() => return Ok(None),
     };
     let node =
         node.context("--inbound-cut: no node reports being the leader of a term. Remove the option")?;
@@ -48,7 +48,7 @@ pub(crate) async fn liveness(
         && !tokio::task::block_in_place(|| remove(faults, target, config.recovery_timeout, stop))?
     {
         let what = format!("{}, and the other nodes did not remove it", cut.in_words(&node));
-        return Ok((!stop.is_given()).then(|| outcome(false, what)));
+        return Ok((!stop.is_requested()).then(|| outcome(false, what)));
     }
 
     let stable = config.failover_time.saturating_mul(InboundCut::STABLE_FAILOVER_TIMES);
@@ -63,7 +63,7 @@ pub(crate) async fn liveness(
     });
     let leader = tokio::select! {
         leader = leader => leader,
-        () = stop.given() => return Ok(None),
+        () = stop.requested() => return Ok(None),
     };
     let seconds = begin.elapsed().as_secs_f64();
     let what = match &leader {
@@ -88,7 +88,7 @@ fn outcome(has_passed: bool, what: String) -> Value {
 /// membership change during another fault.
 fn remove(faults: &FaultDriver, target: Target, within: Duration, stop: &Stop) -> Result<bool> {
     let (removal, begin) = (Fault::Membership { target, change: MembershipChange::Remove }, Instant::now());
-    while begin.elapsed() < within && !stop.is_given() {
+    while begin.elapsed() < within && !stop.is_requested() {
         let seen = faults.apply_unscheduled(&removal)?.evidence.details;
         if !seen.iter().any(|seen| matches!(seen.effect, Effect::MembershipPending { .. })) {
             return Ok(true);

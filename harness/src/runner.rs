@@ -1,8 +1,8 @@
-//! [`run`]: one test from the testbed to the verdict.
+//! [`run`]: executes one test, from building the testbed to the verdict.
 //!
-//! The phases, in order: build the testbed, bring the system up, clients and nemesis at work, undo all faults, wait until
-//! recovery is observed, the liveness check, final reads, last observations, tear down, how the nodes ended, check. Whatever fails on the way ends the run with
-//! an error, which is never a verdict; what was recorded until then stays.
+//! The phases are: build the testbed, start the system, run the clients and the nemesis, undo all faults, wait for
+//! recovery, check liveness, perform the final reads, collect the last observations, tear down, and check the history.
+//! If a phase fails, the run ends with an error rather than a verdict, and keeps what it has recorded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,48 +23,48 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::config::{ConfigError, InboundCut, TestConfig};
+use crate::deployment::Deployment;
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
     FaultDriver, NemesisProcess, NemesisSetup, OutageBudget, PlannedFaults, Unmet, planned, unplanned_faults,
 };
 use crate::interpreter::{
-    Counters, Equipment, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
+    Components, Counters, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
 };
 use crate::interrupt;
 use crate::liveness::liveness;
 use crate::memory::half_of_the_memory_bytes;
 use crate::progress::{Phase, Progress};
-use crate::rig::Rig;
 use crate::run_directory::RunDirectory;
 use crate::system::{
     Cluster, Readiness, System, Unhealthy, observed, recovery, set_up_and_start, wait_until_recovered,
 };
 use crate::verdict::check_run;
 
-/// Whether the user asked for something that cannot be, rather than the machine failing.
+/// Returns whether an error is due to invalid input rather than the environment.
 pub fn is_usage(error: &anyhow::Error) -> bool {
     error.is::<WorkloadError>() || error.is::<ConfigError>()
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct RunOutcome {
-    /// The verdict, which is in the run directory as well.
+    /// The verdict, also stored in the run directory.
     pub verdict: Verdict,
     /// Why the run was stopped before its time limit: a signal, or `--fail-fast`.
     pub stopped_early: Option<String>,
-    /// What went wrong without costing the verdict: a teardown that failed, a trigger that did not occur.
+    /// Problems that do not affect the verdict, such as a failed teardown or a trigger that never fired.
     pub warnings: Vec<String>,
 }
 
-/// A system that has recovered is given at least so long for each final read. A short timeout keeps clients busy during faults. But final reads can be
-/// large, all clients begin them at once, and without them the verdict is unknown.
+/// Minimum timeout of the final reads once the system has recovered. A short timeout keeps clients busy during faults,
+/// but final reads can be large, all clients start them at once, and without them the verdict is unknown.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The one operation that workloads can do without.
+/// The only optional client operation.
 const COMPARE_AND_SET: &str = "cas";
 
-const CLIENTS_ARE_LATE: &str = "not all client programs answered within --recovery-timeout, so the first operations may fail. \
+const SLOW_CLIENTS_WARNING: &str = "not all client programs answered within --recovery-timeout, so the first operations may fail. \
     Read clients.log, raise --recovery-timeout, or lower --concurrency";
 
 const REPORT_EVERY: Duration = Duration::from_millis(200);
@@ -79,10 +79,10 @@ pub async fn run(
     directory: &RunDirectory,
     progress: watch::Sender<Progress>,
 ) -> Result<RunOutcome> {
-    let ran = run_unmasked(config, system, namespaces, directory, progress).await;
+    let result = run_unmasked(config, system, namespaces, directory, progress).await;
     // Nodes and clients write their own logs, which can only be masked once they have stopped.
-    match (ran, tokio::task::block_in_place(|| directory.mask_secrets(directory.path()))) {
-        (ran, Ok(())) => ran,
+    match (result, tokio::task::block_in_place(|| directory.mask_secrets(directory.path()))) {
+        (result, Ok(())) => result,
         (Ok(mut outcome), Err(unmasked)) => {
             outcome.warnings.push(format!("{unmasked:#}"));
             Ok(outcome)
@@ -100,15 +100,17 @@ async fn run_unmasked(
 ) -> Result<RunOutcome> {
     tracing::info!("{}", Phase::SettingUp);
     progress.send_modify(|progress| progress.phase = Phase::SettingUp);
-    let mut rig = tokio::task::block_in_place(|| Rig::build(config, system, namespaces, directory))?;
+    let mut deployment =
+        tokio::task::block_in_place(|| Deployment::build(config, system, namespaces, directory))?;
     let stop = Stop::new();
     let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
-    let ran = run_on(&mut rig, config, directory, progress, &stop).await;
+    let result = run_on(&mut deployment, config, directory, progress, &stop).await;
     watcher.abort();
-    let was_valid = ran.as_ref().is_ok_and(|outcome| outcome.verdict.validity == Validity::Valid);
-    let problems = tokio::task::block_in_place(|| rig.testbed.tear_down(&directory.nodes(), was_valid));
+    let was_valid = result.as_ref().is_ok_and(|outcome| outcome.verdict.validity == Validity::Valid);
+    let problems =
+        tokio::task::block_in_place(|| deployment.testbed.tear_down(&directory.nodes(), was_valid));
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
-    ran.map(|outcome| {
+    result.map(|outcome| {
         let warnings = outcome.warnings.into_iter().chain(problems).collect();
         RunOutcome { warnings, ..outcome }
     })
@@ -117,12 +119,12 @@ async fn run_unmasked(
 async fn stop_on_interrupt(stop: Stop) {
     let interrupted = interrupt::wait().await;
     tracing::info!("{interrupted}");
-    stop.give();
+    stop.request();
 }
 
-/// From the first start of the nodes to the verdict.
+/// Runs all phases from the first start of the nodes to the verdict.
 async fn run_on(
-    rig: &mut Rig,
+    deployment: &mut Deployment,
     config: &TestConfig,
     directory: &RunDirectory,
     progress: watch::Sender<Progress>,
@@ -136,59 +138,60 @@ async fn run_on(
     };
     let mut warnings = unplanned_faults(config)?;
     enter(Phase::Starting);
-    set_up_and_start(&rig.cluster, config.recovery_timeout).await?;
+    set_up_and_start(&deployment.cluster, config.recovery_timeout).await?;
     tokio::select! {
-        // The deadline first: the read of a silent program times out at the same moment.
+        // Check the deadline first: the read of an unresponsive program times out at the same moment.
         biased;
-        () = tokio::time::sleep(config.recovery_timeout) => warnings.push(CLIENTS_ARE_LATE.to_owned()),
-        () = rig.cluster.start_clients(config.threads(), config.recovery_timeout) => {}
-        () = stop.given() => {}
+        () = tokio::time::sleep(config.recovery_timeout) => warnings.push(SLOW_CLIENTS_WARNING.to_owned()),
+        () = deployment.cluster.start_clients(config.threads(), config.recovery_timeout) => {}
+        () = stop.requested() => {}
     }
-    let mut stage = Stage::set(config, directory, rig, stop)?;
-    if config.workload == register::NAME && !rig.cluster.clients().offers(COMPARE_AND_SET) {
+    let mut active = ActiveRun::start(config, directory, deployment, stop)?;
+    if config.workload == register::NAME && !deployment.cluster.clients().offers(COMPARE_AND_SET) {
         let system = &config.system;
         warnings.push(format!(
             "the clients of {system} have no `{COMPARE_AND_SET}`: registers are only read and written"
         ));
     }
-    if config.fail_fast && stage.fail_fast.is_none() {
+    if config.fail_fast && active.fail_fast.is_none() {
         let workload = &config.workload;
         warnings.push(format!("--fail-fast has no effect: a run of `{workload}` is checked only at its end"));
     }
-    // Not with the outcome: the run may take hours.
+    // Report these now rather than with the outcome, which may be hours away.
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     progress.send_modify(|progress| progress.warnings = std::mem::take(&mut warnings));
     enter(Phase::Running);
     let reporter = tokio::spawn(report_progress(
         progress.clone(),
-        stage.interpreter.counters(),
-        Arc::clone(&rig.cluster),
-        stage.faults.clone(),
+        active.interpreter.counters(),
+        Arc::clone(&deployment.cluster),
+        active.faults.clone(),
     ));
     let started = Instant::now();
-    let ran = stage.perform(config, stop).await;
+    let result = active.run_clients(config, stop).await;
     let ran_for = started.elapsed();
     reporter.abort();
-    ran?;
-    let stopped_early = stage.end_fail_fast(&mut warnings)?;
-    stage.note_unmet(&mut warnings)?;
-    if let Some(count) = rig.cluster.clients().retried_writes() {
-        stage.note("retried-writes", Value::Int(i64::try_from(count).unwrap_or(i64::MAX)))?;
+    result?;
+    let stopped_early = active.end_fail_fast(&mut warnings)?;
+    active.record_skipped_faults(&mut warnings)?;
+    if let Some(count) = deployment.cluster.clients().retried_writes() {
+        active.record_observation("retried-writes", Value::Int(i64::try_from(count).unwrap_or(i64::MAX)))?;
     }
 
     enter(Phase::Recovering);
-    let (has_recovered, unhealed) = stage.recover(&rig.cluster, config, stop, &enter, &mut warnings).await?;
+    let (has_recovered, nemesis_error) =
+        active.recover(&deployment.cluster, config, stop, &enter, &mut warnings).await?;
     enter(Phase::FinalReads);
-    stage.perform_finally(has_recovered).await?;
+    active.run_final_reads(has_recovered).await?;
     enter(Phase::TearingDown);
-    stage.observe_finally(&rig.cluster, &mut warnings).await?;
-    warnings.extend(rig.tear_down().await);
-    let stopped_early = stopped_early.or(stage.record_interrupt(ran_for, time_limit)?);
-    if let Some(error) = &unhealed {
+    active.stop_observing(&deployment.cluster, &mut warnings).await?;
+    warnings.extend(deployment.tear_down().await);
+    let stopped_early = stopped_early.or(active.record_interrupt(ran_for, time_limit)?);
+    if let Some(error) = &nemesis_error {
         let reason = labrys_sanitize::secrets::mask(&format!("{error:#}"));
-        stage.recorder.record(finding("faults-undone", Validity::Unknown, &reason))?;
+        active.recorder.record(finding("faults-undone", Validity::Unknown, &reason))?;
     }
-    stage.close(&rig.cluster).await?;
+    active.close(&deployment.cluster).await?;
 
     enter(Phase::Checking);
     // Before the check, because a verdict quotes errors, and a secret that it truncates could not be found any more.
@@ -198,32 +201,37 @@ async fn run_on(
         tokio::task::spawn_blocking(move || check_recorded_run(&checked_config, &checked_directory));
     let verdict = checked.await??;
     directory.write_verdict(&verdict)?;
-    refuse_ends_by_environment(&verdict)?;
-    match unhealed {
+    fail_on_environment_exit(&verdict)?;
+    match nemesis_error {
         Some(error) if verdict.validity != Validity::Invalid => return Err(error),
-        // A violation stays one whatever became of the faults.
+        // A violation stands even if faults could not be undone.
         error => warnings.extend(error.map(|error| format!("{error:#}"))),
     }
     Ok(RunOutcome { verdict, stopped_early, warnings })
 }
 
-/// Everybody who acts while a test runs, and the recorder of what they do.
-struct Stage {
+/// The components of a running test.
+struct ActiveRun {
     recorder: Arc<Recorder>,
     fail_fast: Option<Arc<FailFast>>,
     interpreter: Interpreter,
     generator: BoxGenerator,
     unmet: Unmet,
     final_generator: Option<BoxGenerator>,
-    /// Records what is seen of the nodes until the stop is given.
+    /// The task that records observations, and the token that stops it.
     observer: Option<(JoinHandle<Result<()>>, Stop)>,
     faults: Option<FaultDriver>,
     schedule: Schedule,
 }
 
-impl Stage {
-    fn set(config: &TestConfig, directory: &RunDirectory, rig: &Rig, stop: &Stop) -> Result<Stage> {
-        let compare_and_set = rig.cluster.clients().offers(COMPARE_AND_SET);
+impl ActiveRun {
+    fn start(
+        config: &TestConfig,
+        directory: &RunDirectory,
+        deployment: &Deployment,
+        stop: &Stop,
+    ) -> Result<ActiveRun> {
+        let compare_and_set = deployment.cluster.clients().offers(COMPARE_AND_SET);
         let options = WorkloadOptions { compare_and_set, ..config.workload_options() };
         let Workload { generator, final_generator } = labrys_workloads::build(&config.workload, &options)?;
         let model = labrys_workloads::entry(&config.workload)?.model;
@@ -231,43 +239,47 @@ impl Stage {
         let clock = MonotonicClock::start();
         let recorder = Arc::new(Recorder::create(directory.history(), clock)?);
         recorder.record(observed(RUN_STARTED, Value::Nil))?;
-        let faults = start_nemesis(config, directory, rig, &schedule, clock)?;
+        let faults = start_nemesis(config, directory, deployment, &schedule, clock)?;
         let driver: Arc<dyn NemesisDriver> = match &faults {
             Some(driver) => Arc::new(driver.clone()),
             None => Arc::new(NoNemesis),
         };
-        let means = fail_fast::Means {
+        let limits = fail_fast::Limits {
             time_limit: config.check_time_limit,
             memory_limit_bytes: half_of_the_memory_bytes() / 2,
         };
-        let fail_fast = (config.fail_fast && FailFast::can_follow(model))
-            .then(|| FailFast::start(recorder.clone(), model, means, stop.clone()))
+        let fail_fast = (config.fail_fast && FailFast::supports(model))
+            .then(|| FailFast::start(recorder.clone(), model, limits, stop.clone()))
             .transpose()?;
         let sink: Arc<dyn EventSink> = match &fail_fast {
-            Some(checking) => checking.clone(),
+            Some(checker) => checker.clone(),
             None => recorder.clone(),
         };
         let end = Stop::new();
-        let observer = tokio::spawn(observe(Arc::clone(&rig.cluster), Arc::clone(&sink), end.clone()));
-        let equipment =
-            Equipment { clients: rig.cluster.clients(), nemesis: driver, sink, clock: Arc::new(clock) };
+        let observer = tokio::spawn(observe(Arc::clone(&deployment.cluster), Arc::clone(&sink), end.clone()));
+        let components = Components {
+            clients: deployment.cluster.clients(),
+            nemesis: driver,
+            sink,
+            clock: Arc::new(clock),
+        };
         let interpreter_config = InterpreterConfig {
             client_threads: config.threads(),
             nodes: config.nodes,
             operation_timeout: config.operation_timeout,
             seed: config.seed.fork("interpreter"),
         };
-        let cluster = Arc::clone(&rig.cluster);
+        let cluster = Arc::clone(&deployment.cluster);
         let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
         let steps = PlannedFaults::new(&schedule, ends_ms, Arc::new(move || cluster.signals()))
-            // A user's list of faults may need each of them.
+            // With explicit faults, none may be skipped.
             .preserve_spacing(config.faults.0.is_empty())
             .within(OutageBudget::of(config));
         let unmet = steps.unmet();
-        Ok(Stage {
+        Ok(ActiveRun {
             recorder,
             fail_fast,
-            interpreter: Interpreter::new(&interpreter_config, equipment),
+            interpreter: Interpreter::new(&interpreter_config, components),
             generator: any(vec![generator, steps.boxed()]).boxed(),
             unmet,
             final_generator,
@@ -277,20 +289,20 @@ impl Stage {
         })
     }
 
-    fn note(&self, f: &str, value: Value) -> Result<()> {
+    fn record_observation(&self, f: &str, value: Value) -> Result<()> {
         self.recorder.record(observed(f, value))?;
         Ok(())
     }
 
-    async fn perform(&mut self, config: &TestConfig, stop: &Stop) -> Result<()> {
-        tracing::info!(seed = config.seed.0, faults = self.schedule.faults.len(), "clients start");
+    async fn run_clients(&mut self, config: &TestConfig, stop: &Stop) -> Result<()> {
+        tracing::info!(seed = config.seed.0, faults = self.schedule.faults.len(), "starting the clients");
         self.interpreter.run(&mut self.generator, stop).await?;
         self.faults.as_ref().and_then(FaultDriver::failure).map_or(Ok(()), Err)
     }
 
-    fn note_unmet(&self, warnings: &mut Vec<String>) -> Result<()> {
+    fn record_skipped_faults(&self, warnings: &mut Vec<String>) -> Result<()> {
         for fault in self.unmet.faults() {
-            self.note("fault-not-injected", Unmet::describe(&fault))?;
+            self.record_observation("fault-not-injected", Unmet::describe(&fault))?;
             let Some(trigger) = fault.trigger else { continue };
             warnings.push(format!(
                 "fault {} ({}) was not injected: its trigger ({trigger}) did not occur after {} ms. Use \
@@ -303,10 +315,10 @@ impl Stage {
         Ok(())
     }
 
-    /// Ends the checking of what is recorded: why it stopped the run, if it did, which is in the history as well.
+    /// Ends the online check. If it stopped the run, records and returns the reason.
     fn end_fail_fast(&mut self, warnings: &mut Vec<String>) -> Result<Option<String>> {
-        let ending = self.fail_fast.take().map(|checking| tokio::task::block_in_place(|| checking.finish()));
-        let violation = match ending {
+        let outcome = self.fail_fast.take().map(|checker| tokio::task::block_in_place(|| checker.finish()));
+        let violation = match outcome {
             None | Some(fail_fast::OnlineOutcome::Fine) => return Ok(None),
             Some(fail_fast::OnlineOutcome::GaveUp(reason)) => {
                 warnings.push(format!("--fail-fast stopped checking, and the run continued: {reason}"));
@@ -317,7 +329,10 @@ impl Stage {
         let key = violation.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
         let why = format!("stopped at the first violation: event {}{key}", violation.prefix_end);
         let event = Value::Int(violation.prefix_end as i64);
-        self.note(STOPPED_EARLY, Value::fields([("what", Value::from(why.clone())), ("event", event)]))?;
+        self.record_observation(
+            STOPPED_EARLY,
+            Value::fields([("what", Value::from(why.clone())), ("event", event)]),
+        )?;
         Ok(Some(why))
     }
 
@@ -326,18 +341,19 @@ impl Stage {
         let Some(interrupted) = interrupt::received() else { return Ok(None) };
         let (seconds, limit) = (ran_for.as_secs_f64(), humantime::format_duration(time_limit));
         let reason = format!("{interrupted} after {seconds:.1} s of {limit}");
-        self.note(STOPPED_EARLY, Value::fields([("what", Value::from(reason.as_str()))]))?;
+        self.record_observation(STOPPED_EARLY, Value::fields([("what", Value::from(reason.as_str()))]))?;
         Ok(Some(reason))
     }
 
-    /// Undoes whatever is applied. What failed in its time, and now succeeds, is a warning. What cannot be undone shows in the recovery as well.
+    /// Undoes all active faults. Undos that failed earlier become warnings.
     fn heal(&self, config: &TestConfig, warnings: &mut Vec<String>) -> Result<Readiness> {
         let Some(faults) = &self.faults else { return Ok(Ok(())) };
-        warnings.extend(faults.mishaps());
+        warnings.extend(faults.undo_errors());
         tokio::task::block_in_place(|| faults.heal(&*self.recorder, config.recovery_timeout))
     }
 
-    /// Undoes the faults and waits for the system: whether it has recovered, how long that took, and what the nemesis failed to do.
+    /// Undoes the faults and waits for recovery. Returns the system's health, the time that took, and the nemesis's
+    /// error, if any.
     async fn heal_and_wait(
         &mut self,
         cluster: &Cluster,
@@ -353,8 +369,8 @@ impl Stage {
         Ok((health, recovering.elapsed(), healed.err()))
     }
 
-    /// Undoes the faults, waits for the system, and checks its liveness. The history says what came of that. The result is whether the system has
-    /// recovered, and what the nemesis failed to do.
+    /// Undoes the faults, waits for recovery, checks liveness, and records the results. Returns whether the system
+    /// recovered, and the nemesis's error, if any.
     async fn recover(
         &mut self,
         cluster: &Cluster,
@@ -363,69 +379,72 @@ impl Stage {
         enter: &(dyn Fn(Phase) + Sync),
         warnings: &mut Vec<String>,
     ) -> Result<(bool, Option<anyhow::Error>)> {
-        let (mut health, after, mut unhealed) = self.heal_and_wait(cluster, config, warnings).await?;
-        if config.inbound_cut != InboundCut::None && health.is_ok() && unhealed.is_none() && !stop.is_given()
+        let (mut health, after, mut nemesis_error) = self.heal_and_wait(cluster, config, warnings).await?;
+        if config.inbound_cut != InboundCut::None
+            && health.is_ok()
+            && nemesis_error.is_none()
+            && !stop.is_requested()
         {
             enter(Phase::CheckingLiveness);
             let seen = liveness(cluster, self.faults.as_ref(), config, stop).await;
-            (health, _, unhealed) = self.heal_and_wait(cluster, config, &mut Vec::new()).await?;
+            (health, _, nemesis_error) = self.heal_and_wait(cluster, config, &mut Vec::new()).await?;
             match seen {
-                // If a node has ended in the meantime, the others may have had no majority.
-                Ok(seen) => {
-                    seen.filter(|_| health.is_ok()).map_or(Ok(()), |seen| self.note("liveness", seen))?
-                }
-                Err(error) => unhealed = Some(error),
+                // If a node has exited in the meantime, the others may have had no majority.
+                Ok(seen) => seen
+                    .filter(|_| health.is_ok())
+                    .map_or(Ok(()), |seen| self.record_observation("liveness", seen))?,
+                Err(error) => nemesis_error = Some(error),
             }
         }
         let has_recovered = health.is_ok();
         self.recorder.record(recovery(after.as_millis() as u64, health.err()))?;
-        Ok((has_recovered, unhealed))
+        Ok((has_recovered, nemesis_error))
     }
 
-    async fn perform_finally(&mut self, recovered: bool) -> Result<()> {
+    async fn run_final_reads(&mut self, recovered: bool) -> Result<()> {
         if let Some(mut generator) = self.final_generator.take() {
-            self.note("final-reads", Value::fields([("recovered", Value::Bool(recovered))]))?;
+            self.record_observation("final-reads", Value::fields([("recovered", Value::Bool(recovered))]))?;
             if recovered {
                 self.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
             }
-            // Not stopped by a signal: without the last reads, lost writes stay unseen.
+            // Signals do not cancel the final reads, without which lost writes would go unnoticed.
             self.interpreter.run(&mut generator, &Stop::new()).await?;
         }
         Ok(())
     }
 
-    /// The last observations of living nodes; ends the nemesis and the observer.
-    async fn observe_finally(&mut self, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<()> {
+    /// Records the last observations of the live nodes, and stops the observer and the nemesis.
+    async fn stop_observing(&mut self, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<()> {
         if let Some((observer, end)) = self.observer.take() {
-            end.give();
+            end.request();
             observer.await??;
         }
         for observation in cluster.final_observations().await? {
             self.recorder.record(observation.draft())?;
         }
         if let Some(faults) = &self.faults {
-            // What it could not undo has been told, and the kernel will undo it: that costs no verdict.
+            // Only a warning: undo failures were already reported, and the kernel removes what is left.
             let finished = tokio::task::block_in_place(|| faults.finish());
             warnings.extend(finished.err().map(|error| format!("{error:#}")));
         }
         Ok(())
     }
 
-    /// When all nodes are gone: how they ended, and the end of the recording.
+    /// Records how the nodes exited, and closes the history. Call it after teardown.
     async fn close(&mut self, cluster: &Cluster) -> Result<()> {
         for observation in cluster.closing_observations().await? {
             self.recorder.record(observation.draft())?;
         }
-        self.note(RUN_ENDED, Value::Nil)?;
+        self.record_observation(RUN_ENDED, Value::Nil)?;
         self.recorder.finish()?;
         Ok(())
     }
 }
 
-/// Waits until the system is whole again: why it is not, if it is not in time.
+/// Waits for the system to recover. On a timeout, the inner error says what is missing.
 async fn recovered(cluster: &Cluster, timeout: Duration) -> Result<Readiness> {
     match wait_until_recovered(cluster, timeout).await {
-        // The rest are lines of a log, which the history has with the end of the node.
+        // The remaining lines quote the log, which the node's exit event already has.
         Err(error) if error.is::<Unhealthy>() => {
             Ok(Err(error.to_string().lines().next().unwrap_or_default().to_owned()))
         }
@@ -438,7 +457,7 @@ async fn observe(cluster: Arc<Cluster>, sink: Arc<dyn EventSink>, end: Stop) -> 
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = end.given() => return Ok(()),
+            () = end.requested() => return Ok(()),
             _ = ticker.tick() => {}
         }
         for observation in cluster.observe().await? {
@@ -447,22 +466,22 @@ async fn observe(cluster: Arc<Cluster>, sink: Arc<dyn EventSink>, end: Stop) -> 
     }
 }
 
-/// The nemesis process, if there is anything for it to do.
+/// Starts the nemesis, unless the run has no faults.
 fn start_nemesis(
     config: &TestConfig,
     directory: &RunDirectory,
-    rig: &Rig,
+    deployment: &Deployment,
     schedule: &Schedule,
     clock: MonotonicClock,
 ) -> Result<Option<FaultDriver>> {
     if schedule.faults.is_empty() && config.inbound_cut == InboundCut::None {
         return Ok(None);
     }
-    let cluster = Arc::clone(&rig.cluster);
-    let daemons = rig.cluster.node_names().into_iter().enumerate();
+    let cluster = Arc::clone(&deployment.cluster);
+    let daemons = deployment.cluster.node_names().into_iter().enumerate();
     let daemons = daemons.map(|(node, name)| {
-        let mut daemon = rig.cluster.daemon_spec(node);
-        let address = rig.testbed.hosts[node].0.address().to_string();
+        let mut daemon = deployment.cluster.daemon_spec(node);
+        let address = deployment.testbed.hosts[node].0.address().to_string();
         let known = daemon.commands.get_or_insert_default();
         known.by_name.extend(config.commands.of_node(&name, &address));
         (name, daemon)
@@ -476,23 +495,24 @@ fn start_nemesis(
         ..View::default()
     };
     let journal = directory.nemesis_journal();
-    let mut nemesis: Box<dyn FaultLink> = match (&rig.testbed.netns, &rig.testbed.machines) {
+    let mut nemesis: Box<dyn FaultLink> = match (&deployment.testbed.netns, &deployment.testbed.machines) {
         (Some(testbed), _) => {
-            let setup = NemesisSetup { run_tag: rig.run_tag.clone(), journal, testbed: testbed.clone() };
+            let setup =
+                NemesisSetup { run_tag: deployment.run_tag.clone(), journal, testbed: testbed.clone() };
             Box::new(NemesisProcess::start(&setup, directory).context("cannot start the nemesis process")?)
         }
-        (None, Some(machines)) => Box::new(machines.agents(&rig.run_tag, &journal)?),
+        (None, Some(machines)) => Box::new(machines.agents(&deployment.run_tag, &journal)?),
         (None, None) => return Ok(None),
     };
-    nemesis.request(Request::SetDaemons { daemons }).context("the nemesis could not take its set-up")?;
+    nemesis.request(Request::SetDaemons { daemons }).context("cannot configure the nemesis")?;
     let leaders = Arc::new(move || cluster.primaries());
     let (file, seed) = (directory.schedule(), config.seed.fork("nemesis"));
     let clock = Arc::new(clock);
     Ok(Some(FaultDriver::new(nemesis, schedule, &file, view, leaders, clock, seed)?))
 }
 
-/// A node that its environment ended leaves no verdict, unless what the others showed is a violation whatever became of it.
-fn refuse_ends_by_environment(verdict: &Verdict) -> Result<()> {
+/// Fails if the environment killed a node, unless the history shows a violation regardless.
+fn fail_on_environment_exit(verdict: &Verdict) -> Result<()> {
     let is_ended = |check: &&CheckVerdict| {
         check.statistics.get(ENDED_BY_ENVIRONMENT).is_some_and(|ended| *ended != serde_json::json!(0))
     };
@@ -530,7 +550,7 @@ async fn report_progress(
     }
 }
 
-/// Checks what is on the disk, as anybody can do again, after a run that was cut short for the first time.
+/// Checks the history on disk. This also works for a run that was killed before its own check.
 pub fn check_recorded_run(config: &TestConfig, directory: &RunDirectory) -> Result<Verdict> {
     let history = read_history(directory.history(), ReadOptions::default())?.history;
     let started = Instant::now();

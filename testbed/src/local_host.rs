@@ -1,8 +1,8 @@
-//! [`LocalHost`]: a node in a network namespace of this machine, or, for an agent, this machine itself.
+//! [`LocalHost`]: a node in a network namespace on this machine or, for an agent, the machine itself.
 //!
-//! Commands and daemons enter the namespace between fork and exec (`setns`), which costs one system call, where
-//! `ip netns exec` costs a second program and a mount namespace. What the host knows of its daemon is in files, because
-//! the harness and the nemesis, two processes, use the same host.
+//! Commands and daemons enter the namespace with `setns` between fork and exec. That is one system call, whereas `ip
+//! netns exec` needs another program and a mount namespace. The daemon's state is kept in files, because the harness
+//! and the nemesis are separate processes that share the host.
 //!
 //! The processes of a node are its daemon, the daemon's descendants, and whatever else runs in the node's network namespace, apart from Labrys's
 //! own commands and helpers. The daemon is a child subreaper (prctl(2)), so a server that detaches by `setsid` or a double fork remains its
@@ -32,40 +32,40 @@ use super::lifecycle::{DAEMON, LIFECYCLE, LifecycleEvent, read_if_present, unix_
 use crate::process::{self, eventually, wait_for};
 use crate::supervisor::MARKER_VARIABLE;
 
-/// How long a command may take. `iptables-restore` waits for its lock for 5 s; nothing else takes a tenth of that.
-const COMMANDS_END_WITHIN: Duration = Duration::from_secs(10);
+/// Default command timeout. `iptables-restore` may wait 5 s for its lock; everything else takes under a second.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a killed command may take to go.
-const KILLED_WITHIN: Duration = Duration::from_secs(1);
+/// Time for a killed process to exit.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long another process may hold the lock under which a daemon is started.
-const LOCKED_WITHIN: Duration = Duration::from_secs(10);
+/// Time to wait for the lock that serializes daemon starts.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout of a connection from the node to its own port.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Their parent, who would be told, is dead.
-const BETWEEN_ORPHAN_CHECKS: Duration = Duration::from_millis(20);
+/// An orphaned daemon is not our child, so it must be polled.
+const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A node in a network namespace of this machine, or this machine itself.
+/// A node in a network namespace on this machine, or the machine itself.
 #[derive(Clone, Debug)]
 pub struct LocalHost {
     name: String,
     address: IpAddr,
-    /// `None`: the network that this process is in.
+    /// `None` means this process's own network namespace.
     namespace: Option<Arc<File>>,
     directory: PathBuf,
-    /// What all that it starts gets in its environment.
+    /// Environment variables for everything that it starts.
     environment: Vec<(String, String)>,
-    /// The daemon, if others have started it.
+    /// The daemon, if it is managed externally.
     process: Option<RunningProcess>,
-    /// Whether its commands get the processors before the nodes do.
+    /// Whether its commands have CPU priority over the nodes.
     is_urgent: bool,
 }
 
 impl LocalHost {
-    /// The host called `name` at `address`, in the network namespace at `namespace` (`/run/netns/n1`), which keeps its notes
-    /// in `directory`.
+    /// Creates a host in the network namespace at `namespace`, such as `/run/netns/n1`. It keeps its state in
+    /// `directory`.
     pub fn new(
         name: &str,
         address: IpAddr,
@@ -81,7 +81,7 @@ impl LocalHost {
         Ok(LocalHost { namespace: Some(Arc::new(opened)), ..host })
     }
 
-    /// This machine as the host called `name`, which others reach at `address`, and which keeps its notes in `directory`.
+    /// Creates a host for this machine, which peers reach at `address`. It keeps its state in `directory`.
     pub fn of_this_machine(name: &str, address: IpAddr, directory: &Path) -> Result<LocalHost, HostError> {
         let host = LocalHost {
             name: name.to_owned(),
@@ -96,33 +96,33 @@ impl LocalHost {
         Ok(host)
     }
 
-    /// The same; all that it starts has this variable, by which it can be told from what others started.
+    /// Sets an environment variable for everything that the host starts.
     pub fn with_variable(mut self, name: &str, value: &str) -> LocalHost {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// The same; its daemon is this process of others, if there is one.
+    /// Uses an externally managed process as the daemon, if one is given.
     pub fn with_process(self, process: Option<RunningProcess>) -> LocalHost {
         LocalHost { process, ..self }
     }
 
-    /// The same; its commands [come first](begin_urgent_session) on a busy machine.
+    /// Gives the host's commands [CPU priority](begin_urgent_session).
     pub fn with_urgent_commands(self) -> LocalHost {
         LocalHost { is_urgent: true, ..self }
     }
 
-    /// Whether others have started the daemon, so that it stays when all that is Labrys's ends.
+    /// Returns whether the daemon is managed externally, and so must be left running.
     pub fn has_external_process(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Where it keeps its notes.
+    /// Returns the directory that holds the host's state.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Runs `body` in a thread inside the node's network: sockets that it opens are the node's.
+    /// Runs `body` on a thread in the node's network namespace, so that its sockets are the node's.
     pub fn in_network<T: Send>(&self, body: impl FnOnce() -> T + Send) -> Result<T, HostError> {
         let enter = || enter_network(self.namespace.as_deref()).map(|()| body());
         let joined = std::thread::scope(|scope| scope.spawn(enter).join());
@@ -137,14 +137,14 @@ impl LocalHost {
         }
     }
 
-    /// Makes `command` start in the node's network, and in a session of its own. So all that it starts can be ended with it. And it has its own share
-    /// of the processors where Linux gives one to each session (sched(7), "The autogroup feature"), as each node has.
+    /// Makes `command` start in the node's network namespace and in a new session. Its whole process group can then be
+    /// killed, and it gets its own CPU share, as each node does (sched(7), "The autogroup feature").
     #[allow(unsafe_code, reason = "pre_exec has no safe form")]
     fn enter_before_exec(&self, command: &mut Command, is_urgent: bool) {
         let namespace = self.namespace.clone();
         command.envs(self.environment.iter().cloned());
-        // SAFETY: the closure makes only system calls that may be made between fork and exec, and does not allocate: an
-        // errno becomes an `io::Error` without.
+        // SAFETY: the closure makes only async-signal-safe system calls and does not allocate, even when it converts an
+        // errno to an `io::Error`.
         unsafe {
             command.pre_exec(move || {
                 enter_network(namespace.as_deref())?;
@@ -167,17 +167,17 @@ impl LocalHost {
         HostError::Process { host: self.name.clone(), pid: process.pid, detail: detail.into() }
     }
 
-    fn note(&self, event: &LifecycleEvent) -> Result<(), HostError> {
+    fn record(&self, event: &LifecycleEvent) -> Result<(), HostError> {
         let path = self.directory.join(LIFECYCLE);
         process::append_json_line(&path, event).map_err(|source| self.file_error(&path, source))
     }
 
-    /// Held while a daemon is started, so that two processes do not both find none.
+    /// Takes the lock that keeps two processes from both starting a daemon.
     fn lock(&self) -> Result<File, HostError> {
         let path = self.directory.join("daemon.lock");
         let opened = OpenOptions::new().create(true).append(true).open(&path);
         let file = opened.map_err(|source| self.file_error(&path, source))?;
-        let locked = wait_for(LOCKED_WITHIN, || match file.try_lock() {
+        let locked = wait_for(LOCK_TIMEOUT, || match file.try_lock() {
             Ok(()) => Ok(Some(())),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(source)) => Err(source),
@@ -214,45 +214,45 @@ impl LocalHost {
         command.spawn().map_err(|error| failed(error.to_string()))
     }
 
-    /// Writes down who the new daemon is. Before the waiter may reap it: until then its number is its own.
-    fn introduce(&self, child: &Child) -> Result<ProcessIdentity, HostError> {
+    /// Records the new daemon's identity. This must happen before it can be reaped, while its PID cannot be reused.
+    fn register(&self, child: &Child) -> Result<ProcessIdentity, HostError> {
         let pid = child.id().cast_signed();
         let unread = ProcessIdentity { pid, start_ticks: 0 };
         let start_ticks =
             process::start_ticks(pid).ok_or_else(|| self.process_error(unread, "has no /proc entry"))?;
         let identity = ProcessIdentity { pid, start_ticks };
-        self.note(&LifecycleEvent::Start { process: identity, unix_ms: unix_ms() })?;
-        self.note_daemon(identity)?;
+        self.record(&LifecycleEvent::Start { process: identity, unix_ms: unix_ms() })?;
+        self.record_daemon(identity)?;
         Ok(identity)
     }
 
-    fn note_daemon(&self, daemon: ProcessIdentity) -> Result<(), HostError> {
+    fn record_daemon(&self, daemon: ProcessIdentity) -> Result<(), HostError> {
         let path = self.directory.join(DAEMON);
         let content = serde_json::to_vec(&daemon).map_err(|error| self.file_error(&path, error.into()))?;
         process::write_atomically(&path, &content).map_err(|source| self.file_error(&path, source))
     }
 
-    fn noted_daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {
+    fn recorded_daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {
         let path = self.directory.join(DAEMON);
         let content = read_if_present(self, &path)?;
-        let noted = (!content.is_empty()).then(|| serde_json::from_slice(&content)).transpose();
-        noted.map_err(|error| self.file_error(&path, error.into()))
+        let recorded = (!content.is_empty()).then(|| serde_json::from_slice(&content)).transpose();
+        recorded.map_err(|error| self.file_error(&path, error.into()))
     }
 
-    /// Watches a daemon that a process which has died had started, and notes when it ends; how, nobody will know.
+    /// Watches a daemon whose parent has died, and records its exit. The exit status is unavailable.
     pub(crate) fn adopt(&self, process: ProcessIdentity) {
-        self.note_end(process, move |host| {
+        self.record_exit(process, move |host| {
             while host.process_state(process).is_ok_and(|state| state != ProcessState::Gone) {
-                std::thread::sleep(BETWEEN_ORPHAN_CHECKS);
+                std::thread::sleep(ORPHAN_POLL_INTERVAL);
             }
             Some((None, None))
         });
     }
 
-    fn note_end_of(&self, mut child: Child, process: ProcessIdentity) {
-        self.note_end(process, move |host| {
-            // What the daemon has started must not outlive it: it has the ports that the next daemon needs. Until the daemon is reaped, the
-            // number is that of its group.
+    fn reap_in_background(&self, mut child: Child, process: ProcessIdentity) {
+        self.record_exit(process, move |host| {
+            // Kill the daemon's remaining processes, which may hold ports that its successor needs. Until the daemon is
+            // reaped, its PID is still its group's ID.
             let pid = Pid::from_child(&child);
             let ended = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
             if ended.is_ok() {
@@ -289,7 +289,7 @@ impl LocalHost {
         send_to_all(&others, signal);
         if signal == Signal::Kill {
             // The next daemon needs their ports.
-            eventually(KILLED_WITHIN, || self.other_processes(daemon).is_empty());
+            eventually(KILL_TIMEOUT, || self.other_processes(daemon).is_empty());
         }
     }
 
@@ -305,8 +305,8 @@ impl LocalHost {
         })
     }
 
-    /// Notes the exit code, or the signal, with which `wait` returns in a thread of its own.
-    fn note_end(
+    /// Calls `wait` on a new thread, and records the exit code or signal that it returns.
+    fn record_exit(
         &self,
         process: ProcessIdentity,
         wait: impl FnOnce(&LocalHost) -> Option<(Option<i32>, Option<i32>)> + Send + 'static,
@@ -315,13 +315,13 @@ impl LocalHost {
         let waiter = move || {
             let Some((exit_code, killed_by)) = wait(&host) else { return };
             let exit = LifecycleEvent::Exit { process, exit_code, killed_by, unix_ms: unix_ms() };
-            if let Err(error) = host.note(&exit) {
-                tracing::warn!(%error, "the end of a daemon could not be noted");
+            if let Err(error) = host.record(&exit) {
+                tracing::warn!(%error, "cannot record a daemon's exit");
             }
         };
         if let Err(error) = std::thread::Builder::new().name(format!("wait-{}", self.name)).spawn(waiter) {
-            // Then it stays a zombie, which counts as gone, until this process ends.
-            tracing::warn!(%error, "no thread to wait for a daemon");
+            // The daemon will remain a zombie, which counts as gone.
+            tracing::warn!(%error, "cannot spawn a thread to wait for a daemon");
         }
     }
 }
@@ -340,7 +340,7 @@ impl Host for LocalHost {
     }
 
     fn run(&self, program: &str, args: &[&str]) -> Result<String, HostError> {
-        self.run_within(COMMANDS_END_WITHIN, program, args)
+        self.run_within(COMMAND_TIMEOUT, program, args)
     }
 
     fn run_within(&self, within: Duration, program: &str, args: &[&str]) -> Result<String, HostError> {
@@ -359,7 +359,7 @@ impl Host for LocalHost {
         } else {
             Err(failed(match String::from_utf8_lossy(&output.stderr).trim() {
                 "" => output.status.to_string(),
-                said => format!("{}: {said}", output.status),
+                stderr => format!("{}: {stderr}", output.status),
             }))
         }
     }
@@ -372,16 +372,16 @@ impl Host for LocalHost {
         if let Some(last) = self.daemon()?
             && self.process_state(last)? != ProcessState::Gone
         {
-            return Err(self.process_error(last, "the daemon started last is still alive"));
+            return Err(self.process_error(last, "the previous daemon is still alive"));
         }
         let mut child = self.spawn(spec)?;
-        match self.introduce(&child) {
+        match self.register(&child) {
             Ok(identity) => {
-                self.note_end_of(child, identity);
+                self.reap_in_background(child, identity);
                 Ok(identity)
             }
             Err(error) => {
-                // A daemon that nobody could find again must not run.
+                // Do not leave a daemon running that could not be found again.
                 let _ = child.kill();
                 let _ = child.wait();
                 Err(error)
@@ -390,10 +390,10 @@ impl Host for LocalHost {
     }
 
     fn daemon(&self) -> Result<Option<ProcessIdentity>, HostError> {
-        let noted = self.noted_daemon()?;
-        let Some(process) = &self.process else { return Ok(noted) };
-        match noted {
-            // It was paused, and may still be. Then a command that asks it for its number gets no answer.
+        let recorded = self.recorded_daemon()?;
+        let Some(process) = &self.process else { return Ok(recorded) };
+        match recorded {
+            // It may still be paused, in which case a command that asks it for its PID would hang.
             Some(daemon) if self.process_state(daemon)? != ProcessState::Gone => Ok(Some(daemon)),
             _ => process.find(self),
         }
@@ -402,7 +402,7 @@ impl Host for LocalHost {
     fn process_state(&self, process: ProcessIdentity) -> Result<ProcessState, HostError> {
         Ok(match process::state_and_start(process.pid) {
             Some((_, start)) if start != process.start_ticks => ProcessState::Gone,
-            // Not before its ports are free.
+            // It is not gone until its ports are free.
             Some(('Z', _)) if process::has_other_threads(process.pid) => ProcessState::Running,
             None | Some(('Z' | 'X' | 'x', _)) => ProcessState::Gone,
             Some(('T' | 't', _)) => ProcessState::Stopped,
@@ -440,8 +440,8 @@ impl Host for LocalHost {
             self.announce_signal(process, signal)?;
         }
         if signal == Signal::Stop && self.process.is_some() {
-            // Whoever continues it, perhaps another agent, must find it.
-            self.note_daemon(process)?;
+            // Record it, so that a restarted agent can find and resume it.
+            self.record_daemon(process)?;
         }
         self.signal_other_processes(process, signal);
         process::send(process, signal).map_err(|errno| match errno {
@@ -451,7 +451,7 @@ impl Host for LocalHost {
     }
 
     fn announce_signal(&self, process: ProcessIdentity, signal: Signal) -> Result<(), HostError> {
-        self.note(&LifecycleEvent::Signal { process, signal, unix_ms: unix_ms() })
+        self.record(&LifecycleEvent::Signal { process, signal, unix_ms: unix_ms() })
     }
 
     fn read_file(&self, path: &Path) -> Result<Vec<u8>, HostError> {
@@ -491,20 +491,20 @@ fn listening_inodes(table: &str, port: u16) -> Vec<u64> {
     table.lines().filter_map(inode).collect()
 }
 
-/// What a command printed, if it ends in time; otherwise it is killed, with all that it has started.
+/// Waits for a command's output. On a timeout, kills its process group.
 fn output_within(child: Child, within: Duration) -> std::io::Result<Output> {
     let group = Pid::from_child(&child);
     let (sender, receiver) = mpsc::channel();
     std::thread::Builder::new().name("command".to_owned()).spawn(move || {
-        // Nobody listens any more if the command outlives even its SIGKILL, in the kernel.
+        // The receiver is gone if the command outlived its SIGKILL, e.g. in uninterruptible sleep.
         let _ = sender.send(child.wait_with_output());
     })?;
     if let Ok(output) = receiver.recv_timeout(within) {
         return output;
     }
-    // Nothing has reported the end of the group's leader, so the number is still the group's.
+    // The group's leader has not been reaped, so the ID cannot have been reused.
     let killed = kill_process_group(group, rustix::process::Signal::KILL);
-    let gone = receiver.recv_timeout(KILLED_WITHIN).is_ok() && killed.is_ok();
+    let gone = receiver.recv_timeout(KILL_TIMEOUT).is_ok() && killed.is_ok();
     let detail = if gone { "it was killed" } else { "it cannot be killed" };
     Err(std::io::Error::new(
         ErrorKind::TimedOut,

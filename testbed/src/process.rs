@@ -1,4 +1,4 @@
-//! Small things that several modules need: about processes and files, and about waiting.
+//! Helpers for processes, files and polling.
 
 use std::fmt::Display;
 use std::fs::{File, Metadata, OpenOptions};
@@ -13,19 +13,19 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open, pidfd_send_signal};
 use serde::Serialize;
 
-/// Locks, also after a panic of somebody who held it.
+/// Locks a mutex, ignoring poisoning.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Looks every 2 ms until there is something; `None` if there is nothing for so long.
+/// Polls `poll` every 2 ms until it returns a value. Returns `None` after `within`.
 pub fn wait_for<T, E>(
     within: Duration,
-    mut look: impl FnMut() -> Result<Option<T>, E>,
+    mut poll: impl FnMut() -> Result<Option<T>, E>,
 ) -> Result<Option<T>, E> {
     let deadline = Instant::now() + within;
     loop {
-        let found = look()?;
+        let found = poll()?;
         if found.is_some() || Instant::now() >= deadline {
             return Ok(found);
         }
@@ -33,34 +33,35 @@ pub fn wait_for<T, E>(
     }
 }
 
-/// Whether it holds within that time.
+/// Returns whether the condition becomes true `within` the timeout.
 pub(crate) fn eventually(within: Duration, mut holds: impl FnMut() -> bool) -> bool {
     matches!(wait_for(within, || Ok::<_, ()>(holds().then_some(()))), Ok(Some(())))
 }
 
-/// When a process started, in clock ticks since boot: with the number, its identity. `None` if there is no such process.
-/// A zombie still has it.
+/// Returns a process's start time in clock ticks since boot, which together with the PID identifies it. Works for
+/// zombies too. Returns `None` if there is no such process.
 pub(crate) fn start_ticks(pid: i32) -> Option<u64> {
     state_and_start(pid).map(|(_, start_ticks)| start_ticks)
 }
 
-/// The state letter of a process (`R`, `S`, `T`, `Z`, …) and its start, read at once. `None` if there is no such process.
+/// Returns a process's state letter (`R`, `S`, `T`, `Z`, …) and start time from a single read, or `None` if there is no
+/// such process.
 pub(crate) fn state_and_start(pid: i32) -> Option<(char, u64)> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     Some((stat_field(&stat, STATE)?.chars().next()?, stat_field(&stat, START_TIME)?.parse().ok()?))
 }
 
-/// Whether threads of a process, besides its first one, are still there. Of a dying process the first one can be a zombie already, while
-/// others give back its memory and, after that, its files and ports: with a gigabyte that takes most of a second.
+/// Returns whether a process has threads besides its main one. The main thread of a dying process can be a zombie while
+/// others still release its memory, and only then its files and ports. With a gigabyte, that takes most of a second.
 pub(crate) fn has_other_threads(pid: i32) -> bool {
-    // Their number, not `/proc/PID/task`: that list can end early when a thread ends while it is read.
+    // Use the count rather than `/proc/PID/task`, whose listing can end early if a thread exits.
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat_field(&stat, THREADS)
         .and_then(|threads| threads.parse::<u32>().ok())
         .is_some_and(|threads| threads > 1)
 }
 
-/// The numbers of all processes, in ascending order.
+/// Returns all PIDs in ascending order.
 pub(crate) fn all() -> std::io::Result<Vec<i32>> {
     let mut pids = Vec::new();
     for entry in std::fs::read_dir("/proc")? {
@@ -141,10 +142,10 @@ pub(crate) fn socket_inodes(pid: i32) -> std::io::Result<Vec<u64>> {
     Ok(inodes)
 }
 
-/// Sends a signal to a process, and never to another one that has its number. The error is [`Errno::SRCH`] if it is gone.
+/// Sends a signal without the risk of PID reuse. Fails with [`Errno::SRCH`] if the process is gone.
 pub(crate) fn send(process: ProcessIdentity, signal: Signal) -> Result<(), Errno> {
     let handle = pidfd_open(Pid::from_raw(process.pid).ok_or(Errno::SRCH)?, PidfdFlags::empty())?;
-    // Looked at with the handle in hand: from here on the number cannot come to mean another process.
+    // Check the start time after opening the pidfd, which stays bound to that process.
     match start_ticks(process.pid) == Some(process.start_ticks) {
         true => pidfd_send_signal(&handle, system_signal(signal)),
         false => Err(Errno::SRCH),
@@ -160,40 +161,41 @@ pub(crate) fn system_signal(signal: Signal) -> rustix::process::Signal {
     }
 }
 
-/// Numbers of fields as in proc(5), from 1.
+/// Field numbers of `/proc/PID/stat` as in proc(5), starting at 1.
 const STATE: usize = 3;
 const PARENT: usize = 4;
 const THREADS: usize = 20;
 const START_TIME: usize = 22;
 
-/// A field from the third on. The second is the program's name in brackets, which may itself contain blanks and brackets.
+/// Returns a field from the third on. The second is the command name in parentheses, which may itself contain spaces
+/// and parentheses.
 fn stat_field(stat: &str, number: usize) -> Option<&str> {
     let (_, after_name) = stat.rsplit_once(')')?;
     after_name.split_ascii_whitespace().nth(number.checked_sub(3)?)
 }
 
-/// `ip` and `iptables` are in the system directories, which an ordinary user's path may lack.
+/// Returns `PATH` plus the `sbin` directories, which hold `ip` and `iptables` but may be missing for an ordinary user.
 pub fn path_with_system_directories() -> std::ffi::OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into());
     path.push(":/usr/local/sbin:/usr/sbin:/sbin");
     path
 }
 
-/// Appends one line with one write, so that lines of several processes do not mix.
+/// Appends a JSON line in a single write, so that concurrent writers do not interleave.
 pub(crate) fn append_json_line(path: &Path, value: &impl Serialize) -> std::io::Result<()> {
     let mut line = serde_json::to_vec(value)?;
     line.push(b'\n');
     OpenOptions::new().append(true).create(true).open(path)?.write_all(&line)
 }
 
-/// Replaces a file as a whole: whoever reads it sees the old content or the new one.
+/// Replaces a file atomically: readers see either the old contents or the new.
 pub fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_os_string();
     name.push(format!(".{}.tmp", std::process::id()));
     let temporary = path.with_file_name(name);
     let written = std::fs::write(&temporary, content).and_then(|()| std::fs::rename(&temporary, path));
     if written.is_err() {
-        // Half a file helps nobody, least of all on a full disk.
+        // Do not leave a partial file, least of all on a full disk.
         let _ = std::fs::remove_file(&temporary);
     }
     written
@@ -204,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_is_found_behind_a_program_name_with_brackets_and_blanks() {
+    fn stat_fields_follow_a_name_with_parentheses_and_spaces() {
         let stat = "17 (a b) (c) S 1 17 17 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 4711 0";
         assert_eq!(stat_field(stat, STATE), Some("S"));
         assert_eq!(stat_field(stat, START_TIME), Some("4711"));
@@ -237,7 +239,7 @@ mod tests {
 
     #[test]
     fn other_threads_of_a_process_are_found() {
-        // The test runs in a thread of its own, beside the first one.
+        // The test runs on its own thread, besides the main one.
         assert!(has_other_threads(std::process::id().cast_signed()));
         let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("sleep");
         let pid = child.id().cast_signed();

@@ -50,7 +50,7 @@ struct State {
     unscheduled: u64,
     failure: Option<anyhow::Error>,
     /// The first undo error of each fault.
-    mishaps: BTreeMap<u64, String>,
+    undo_errors: BTreeMap<u64, String>,
 }
 
 impl State {
@@ -127,7 +127,7 @@ impl FaultDriver {
             membership_faults: BTreeSet::new(),
             unscheduled: 0,
             failure: None,
-            mishaps: BTreeMap::new(),
+            undo_errors: BTreeMap::new(),
         };
         Ok(FaultDriver {
             state: Arc::new(Mutex::new(state)),
@@ -176,7 +176,7 @@ impl FaultDriver {
             // The undo is retried, at the latest at the end. A node that crashes on every restart is the system's bug,
             // and the history shows it.
             Err(error) => {
-                state.mishaps.entry(planned.id).or_insert_with(|| error.to_string());
+                state.undo_errors.entry(planned.id).or_insert_with(|| error.to_string());
             }
         }
         (value, error)
@@ -297,8 +297,8 @@ impl FaultDriver {
     }
 
     /// Returns the first error of each fault that could not be undone on time.
-    pub fn mishaps(&self) -> Vec<String> {
-        lock(&self.state).mishaps.values().cloned().collect()
+    pub fn undo_errors(&self) -> Vec<String> {
+        lock(&self.state).undo_errors.values().cloned().collect()
     }
 
     /// Takes the first error from applying or recording a fault. A run with such an error has no verdict.
@@ -473,7 +473,7 @@ mod tests {
             let [fault] = &fixture.schedule()[..] else { panic!("{:?}", fixture.schedule()) };
             assert!(fault.took_effect && fault.undone_at_ms.is_some());
             assert_eq!(fault.errors.len(), usize::from(undo_failed_before));
-            assert_eq!(fixture.driver.mishaps().len(), usize::from(undo_failed_before));
+            assert_eq!(fixture.driver.undo_errors().len(), usize::from(undo_failed_before));
             assert_eq!(fixture.driver.active(), Vec::<String>::new());
         }
     }
@@ -486,7 +486,7 @@ mod tests {
         let tried = [(); 3].map(|()| fixture.perform(Action::Undo).is_some());
         assert_eq!(tried, [true, true, false]);
         assert_eq!(fixture.driver.active(), Vec::<String>::new());
-        assert_eq!(fixture.driver.mishaps().len(), 1);
+        assert_eq!(fixture.driver.undo_errors().len(), 1);
         let [fault] = &fixture.schedule()[..] else { panic!("{:?}", fixture.schedule()) };
         assert!(fault.undone_at_ms.is_some());
     }
@@ -508,7 +508,7 @@ mod tests {
         let fixture = Fixture::with(removal.clone(), vec![Ok(vec![report()]), refused(), refused()]);
         fixture.perform(Action::Apply);
         assert!(fixture.perform(Action::Undo).is_some());
-        assert_eq!(fixture.driver.mishaps(), Vec::<String>::new());
+        assert_eq!(fixture.driver.undo_errors(), Vec::<String>::new());
         let healed = fixture.driver.heal(&fixture.sink, Duration::ZERO).expect("no error");
         assert_eq!(healed, Err("the cluster did not re-add its removed members".to_owned()));
 

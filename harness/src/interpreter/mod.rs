@@ -79,7 +79,7 @@ impl Default for InterpreterConfig {
 /// The components that the interpreter drives.
 #[allow(missing_docs, reason = "the names say it")]
 #[derive(Clone)]
-pub struct Equipment {
+pub struct Components {
     pub clients: Arc<dyn ClientFactory>,
     pub nemesis: Arc<dyn NemesisDriver>,
     pub sink: Arc<dyn EventSink>,
@@ -139,13 +139,13 @@ const BATCH: usize = 64;
 
 impl Interpreter {
     /// Spawns the workers on the current tokio runtime. Clients are opened lazily.
-    pub fn new(config: &InterpreterConfig, equipment: Equipment) -> Interpreter {
+    pub fn new(config: &InterpreterConfig, components: Components) -> Interpreter {
         let (report, reports) = mpsc::unbounded_channel();
-        let clock = Arc::clone(&equipment.clock);
+        let clock = Arc::clone(&components.clock);
         let raised_timeout = Arc::default();
         let context = Arc::new(WorkerContext {
             config: config.clone(),
-            equipment,
+            components,
             raised_timeout: Arc::clone(&raised_timeout),
         });
         let clients = (0..config.client_threads).map(|number| {
@@ -206,7 +206,7 @@ impl Interpreter {
     async fn schedule(&mut self, generator: &mut dyn Generator, stop: &Stop) -> Result<RunEnd> {
         loop {
             self.process_reports(generator)?;
-            if stop.is_given() {
+            if stop.is_requested() {
                 return Ok(RunEnd::Stopped);
             }
             let context = self.threads.context(self.clock.now_ns());
@@ -270,7 +270,7 @@ impl Interpreter {
         tokio::select! {
             biased;
             () = self.receive() => {}
-            () = stop.given() => {}
+            () = stop.requested() => {}
         }
     }
 

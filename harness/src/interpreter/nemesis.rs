@@ -51,11 +51,11 @@ pub(super) async fn work(
 async fn perform(context: &WorkerContext, op: &Op) -> Result<Event> {
     let record = |value: Value, error: Option<Value>| {
         let draft = Draft::new(Process::nemesis(), EventKind::Info, op.f.clone(), value);
-        context.equipment.sink.record(draft.with_key(op.key.clone()).with_error(error))
+        context.components.sink.record(draft.with_key(op.key.clone()).with_error(error))
     };
     record(op.value.clone(), None)?;
     let performed =
-        tokio::time::timeout(OPERATION_TIMEOUT, catch(context.equipment.nemesis.invoke(op))).await;
+        tokio::time::timeout(OPERATION_TIMEOUT, catch(context.components.nemesis.invoke(op))).await;
     let (error, what) = match performed {
         Ok(Ok((value, error))) => return Ok(record(value, error)?),
         Ok(Err(message)) => {

@@ -13,18 +13,18 @@ impl Stop {
     }
 
     /// Requests the stop. Idempotent.
-    pub fn give(&self) {
+    pub fn request(&self) {
         self.0.send_replace(true);
     }
 
     /// Returns whether the stop has been requested.
-    pub fn is_given(&self) -> bool {
+    pub fn is_requested(&self) -> bool {
         *self.0.borrow()
     }
 
     /// Waits until the stop is requested.
-    pub async fn given(&self) {
+    pub async fn requested(&self) {
         // Cannot fail: `self` keeps the sender alive.
-        let _ = self.0.subscribe().wait_for(|is_given| *is_given).await;
+        let _ = self.0.subscribe().wait_for(|is_requested| *is_requested).await;
     }
 }

@@ -118,7 +118,7 @@ impl Fixture {
 
     fn interpreter(&self, sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>) -> Interpreter {
         let (clients, nemesis) = (Arc::clone(&self.clients), Arc::clone(&self.nemesis));
-        Interpreter::new(&self.config, Equipment { clients, nemesis, sink, clock })
+        Interpreter::new(&self.config, Components { clients, nemesis, sink, clock })
     }
 
     async fn run(self, mut generator: impl Generator) -> RunResult {
@@ -477,7 +477,7 @@ async fn clients_continue_during_a_nemesis_operation() {
 fn stop_after(stop: Stop, ms: u64) {
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_millis(ms)).await;
-        stop.give();
+        stop.request();
     });
 }
 
@@ -507,7 +507,7 @@ async fn stop_interrupts_waiting_for_a_timer_or_a_hung_client() {
         assert_eq!(result.end.expect("it ends"), RunEnd::Stopped);
     }
     let fixture = Fixture::new(1, NoOp);
-    fixture.stop.give();
+    fixture.stop.request();
     let result = fixture.run(reads(10)).await;
     assert_eq!((result.end.expect("it ends"), result.events.len()), (RunEnd::Stopped, 0), "before it began");
 }

@@ -10,7 +10,7 @@ use labrys_workloads::{Client, Op, Outcome};
 use tokio::sync::mpsc;
 
 use super::catch::{catch, drop_quietly};
-use super::{Equipment, InterpreterConfig};
+use super::{Components, InterpreterConfig};
 
 /// How long after its timeout a client that has not returned is abandoned.
 const GRACE_PERIOD: Duration = Duration::from_millis(250);
@@ -22,7 +22,7 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 pub(super) struct WorkerContext {
     pub config: InterpreterConfig,
-    pub equipment: Equipment,
+    pub components: Components,
     /// See [`super::Interpreter::raise_operation_timeout`].
     pub raised_timeout: Arc<OnceLock<Duration>>,
 }
@@ -91,12 +91,12 @@ impl Worker {
         let refused = self.open(process_number).await.err();
 
         let invocation = Draft::new(process, EventKind::Invoke, op.f.clone(), op.value.clone());
-        let invocation = self.context.equipment.sink.record(invocation.with_key(op.key.clone()))?;
+        let invocation = self.context.components.sink.record(invocation.with_key(op.key.clone()))?;
         let outcome = match &refused {
             Some(error) => Outcome::Fail { error: error.clone() },
             None => self.invoke(&op).await,
         };
-        let completion = self.context.equipment.sink.record(completion(&invocation, outcome))?;
+        let completion = self.context.components.sink.record(completion(&invocation, outcome))?;
         if completion.kind == EventKind::Info {
             self.abandon();
         }
@@ -113,7 +113,7 @@ impl Worker {
         }
         self.abandon();
         let node = self.number % self.context.config.nodes.max(1);
-        let opening = catch(self.context.equipment.clients.open(process, node));
+        let opening = catch(self.context.components.clients.open(process, node));
         let why = match tokio::time::timeout(OPEN_TIMEOUT, opening).await {
             Ok(Ok(Ok(client))) => {
                 self.opened = Some(OpenClient { process, client });

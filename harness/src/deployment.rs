@@ -1,4 +1,4 @@
-//! [`Rig`]: the testbed, the disks and the cluster of a run.
+//! [`Deployment`]: the testbed, the disks and the cluster of a run.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::faults::planned;
 use crate::run_directory::RunDirectory;
 use crate::system::{Cluster, Needs, NodeClock, RunningCluster, System, find_programs, not_found};
 
-pub(crate) struct Rig {
+pub(crate) struct Deployment {
     pub testbed: Testbed,
     pub run_tag: RunTag,
     /// Fault-injecting disks, if the run needs them.
@@ -23,13 +23,13 @@ pub(crate) struct Rig {
     pub cluster: Arc<Cluster>,
 }
 
-impl Rig {
+impl Deployment {
     pub fn build(
         config: &TestConfig,
         system: &System,
         namespaces: Option<&TestNamespaces>,
         directory: &RunDirectory,
-    ) -> Result<Rig> {
+    ) -> Result<Deployment> {
         if config.disk == DiskKind::Ext4 && namespaces.is_some_and(TestNamespaces::has_user_namespace) {
             bail!("--disk ext4: only root can mount an ext4 file system. Run labrys as root, or omit --disk");
         }
@@ -51,7 +51,7 @@ impl Rig {
                 .iter()
                 .for_each(|problem| tracing::warn!("{problem}"));
         })?;
-        Ok(Rig { testbed, run_tag, disks, cluster })
+        Ok(Deployment { testbed, run_tag, disks, cluster })
     }
 
     /// Stops the nodes and unmounts the disks. Errors are only warnings, because the testbed's removal kills the nodes
