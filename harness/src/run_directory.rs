@@ -1,7 +1,7 @@
-//! [`RunDirectory`]: where a run keeps its files.
+//! [`RunDirectory`]: the files of a run.
 //!
-//! `OUT/NAME/YYYYMMDDTHHMMSSZ-SEED/`, and `OUT/latest` points to the newest. Files that are written once are written beside
-//! their place and moved there, so that a reader never sees half of one. What is in it is listed in `ARCHITECTURE.md`.
+//! A run lives in `OUT/NAME/YYYYMMDDTHHMMSSZ-SEED/`, and `OUT/latest` links to the newest one. Files that are written
+//! once are replaced atomically, so readers never see a partial one. `ARCHITECTURE.md` lists the contents.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,18 +13,18 @@ use labrys_seed::Seed;
 
 use crate::config::{TestConfig, TestOptions};
 
-const GIVE_ONE: &str = "Give a run directory, e.g. labrys-runs/latest";
+const HINT: &str = "Give a run directory, e.g. labrys-runs/latest";
 
-/// A run directory. Cheap to clone.
+/// The path of a run directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunDirectory {
     path: PathBuf,
 }
 
-/// The files of a run, each by the method that gives its path.
+/// Defines one method per file, which returns its path.
 macro_rules! files {
     ($($(#[$doc:meta])* $method:ident: $name:literal;)*) => {
-        #[allow(missing_docs, reason = "what their names do not say stands in the table")]
+        #[allow(missing_docs, reason = "most names are self-explanatory")]
         impl RunDirectory {
             $($(#[$doc])* pub fn $method(&self) -> PathBuf { self.path.join($name) })*
         }
@@ -33,23 +33,23 @@ macro_rules! files {
 
 files! {
     config: "test.toml";
-    /// The options of many simulated runs, of which this is the first that failed.
+    /// The options of a series of simulated runs, stored with the first failure.
     campaign: "campaign.toml";
     history: "history.jsonl";
-    /// The faults as injected.
+    /// The faults that were injected.
     schedule: "schedule.jsonl";
-    /// Of a simulated run that failed: what passed before the violation.
+    /// For a failed simulated run: the messages before the violation.
     messages: "messages.svg";
-    /// What may be applied.
+    /// The write-ahead journal of faults.
     nemesis_journal: "nemesis-journal.jsonl";
-    /// What the nemesis process was told.
+    /// The nemesis process's setup.
     nemesis_setup: "nemesis.json";
     nemesis_log: "nemesis.log";
-    /// The harness's own.
+    /// The harness's log.
     log: "labrys.log";
     /// The files of a built-in system, if it has any besides its description.
     system: "system";
-    /// What programs that are clients write to standard error.
+    /// The standard error of client programs.
     clients_log: "clients.log";
     verdict: "verdict.json";
     report: "report";
@@ -57,51 +57,56 @@ files! {
     nodes: "nodes";
 }
 
-/// So many runs of a seed may begin in the same second.
-const MOST_ALIKE: u32 = 1_000;
+/// Maximum number of runs with the same seed that start in the same second.
+const MAX_RUNS_PER_SECOND: u32 = 1_000;
 
 impl RunDirectory {
-    /// Makes a new one under `out` and lets `out/latest` point to it. Two runs that start in the same second get two.
+    /// Creates a run directory under `out`, and points `out/latest` to it. Runs that start in the same second get
+    /// distinct directories.
     pub fn create(out: &Path, name: &str, started: SystemTime, seed: Seed) -> Result<RunDirectory> {
         let parent = out.join(name);
         labrys_sanitize::fs::check_name(name).map_err(anyhow::Error::msg)?;
         labrys_sanitize::fs::create_dir(&parent).with_context(|| parent.display().to_string())?;
-        // `latest` and what the nemesis is told must not depend on who reads them from where.
+        // Paths passed to the nemesis must not depend on the working directory.
         let out = std::fs::canonicalize(out).with_context(|| out.display().to_string())?;
         let started = humantime::format_rfc3339_seconds(started).to_string().replace(['-', ':'], "");
         let stem = format!("{started}-{seed}");
-        for number in 1..=MOST_ALIKE {
+        for number in 1..=MAX_RUNS_PER_SECOND {
             let leaf = if number == 1 { stem.clone() } else { format!("{stem}-{number}") };
             let path = out.join(name).join(&leaf);
             match std::fs::create_dir(&path) {
                 Ok(()) => {
                     let directory = RunDirectory { path };
-                    point_to(&out, &Path::new(name).join(leaf))?;
+                    update_latest(&out, &Path::new(name).join(leaf))?;
                     return Ok(directory);
                 }
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error).with_context(|| path.display().to_string()),
             }
         }
-        bail!("{}: {MOST_ALIKE} runs have begun in this second", out.join(name).join(stem).display())
+        bail!(
+            "{}: {MAX_RUNS_PER_SECOND} runs were started in this second",
+            out.join(name).join(stem).display()
+        )
     }
 
-    /// An existing one.
+    /// Opens an existing run directory.
     pub fn open(path: &Path) -> Result<RunDirectory> {
         let shown = path.display();
-        let there = std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {GIVE_ONE}"))?;
+        let there = std::fs::canonicalize(path).map_err(|error| anyhow!("{shown}: {error}. {HINT}"))?;
         let directory = RunDirectory { path: there };
         let is_run = directory.config().is_file();
-        ensure!(is_run, "{shown} is not a run directory: test.toml is missing. {GIVE_ONE}");
+        ensure!(is_run, "{shown} is not a run directory: test.toml is missing. {HINT}");
         Ok(directory)
     }
 
-    /// The directory.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// When the run began, as its name tells: `2026-11-21T03:33:56Z`; empty for a directory that was renamed.
+    /// Returns the start time from the directory's name, such as `2026-11-21T03:33:56Z`. Empty if the directory was
+    /// renamed.
     pub fn started(&self) -> String {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let stamp = name.split('-').next().unwrap_or_default();
@@ -148,7 +153,7 @@ impl RunDirectory {
         masked.context("secrets may remain in the run directory")
     }
 
-    /// Reads `verdict.json`. It is not there if the run was killed before it was checked.
+    /// Reads `verdict.json`, which is missing if the run was killed before its check.
     pub fn read_verdict(&self) -> Result<Verdict> {
         let path = self.verdict();
         let read = || -> Result<Verdict> { Ok(serde_json::from_slice(&std::fs::read(&path)?)?) };
@@ -160,9 +165,9 @@ fn write_whole(path: &Path, content: &[u8]) -> Result<()> {
     labrys_sanitize::fs::write(path, content).with_context(|| path.display().to_string())
 }
 
-/// Lets `out/latest` point to `target`, which is relative to `out`; a link is replaced in one step, for two runs may end up
-/// here at the same time.
-fn point_to(out: &Path, target: &Path) -> Result<()> {
+/// Points `out/latest` to `target`, a path relative to `out`. The link is replaced atomically, because runs may race
+/// here.
+fn update_latest(out: &Path, target: &Path) -> Result<()> {
     let link = out.join("latest");
     let beside = out.join(format!(".latest-{}", target.to_string_lossy().replace('/', "-")));
     let pointed = std::os::unix::fs::symlink(target, &beside).and_then(|()| std::fs::rename(&beside, &link));
@@ -182,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn two_runs_of_a_seed_in_one_second_get_two_directories_and_latest_points_to_the_later_one() {
+    fn simultaneous_runs_get_distinct_directories() {
         let out = tempfile::tempdir().expect("a directory");
         let first = RunDirectory::create(out.path(), "register", moment(), Seed(7)).expect("the first");
         let second = RunDirectory::create(out.path(), "register", moment(), Seed(7)).expect("the second");
@@ -194,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn config_and_verdict_round_trip() {
         let out = tempfile::tempdir().expect("a directory");
         let directory = RunDirectory::create(out.path(), "x", moment(), Seed(1)).expect("made");
         let config = TestOptions::default().resolve(Seed(5)).expect("valid");
@@ -206,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_not_a_run_is_refused_with_what_to_give_instead() {
+    fn a_directory_without_a_run_is_rejected() {
         let out = tempfile::tempdir().expect("a directory");
         for (path, what) in [(out.path().to_owned(), "test.toml"), (out.path().join("nowhere"), "nowhere")] {
             let error = RunDirectory::open(&path).expect_err("no run").to_string();

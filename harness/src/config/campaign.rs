@@ -1,4 +1,4 @@
-//! [`TestConfig::to_campaign`]: a run as a file that people can read, commit and run again.
+//! [`TestConfig::to_campaign`]: writes a run as a minimal, readable campaign file.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -12,11 +12,11 @@ use super::{SimulationOptions, TestConfig, TestOptions};
 const LINE_CHARS: usize = 120;
 
 impl TestConfig {
-    /// A campaign file that begins with `comment` and gives exactly this run, whichever command reads it.
+    /// Returns a campaign file that starts with `comment` and reproduces exactly this run under any command.
     ///
-    /// An option is left out only if the rest of the file resolves to the same configuration. For that, every command must resolve a file with
-    /// the defaults of [`TestConfig::defaults`]. Other defaults are only those that a seed draws, for runs without a file, and those of systems
-    /// that the simulator does not run.
+    /// An option is omitted only if the rest of the file resolves to the same configuration. This relies on every
+    /// command resolving files against [`TestConfig::defaults`]. The only other defaults are randomized ones, which
+    /// apply to runs without a file, and those of systems that the simulator does not run.
     pub fn to_campaign(&self, comment: &str) -> String {
         let mut options = self.options_that_matter();
         options.remove("faults");
@@ -56,7 +56,7 @@ impl TestConfig {
 
     fn is_meant_by(&self, options: &toml::Table) -> bool {
         let read = TestOptions::parse(&options.to_string(), Path::new("campaign.toml"));
-        // A file without a seed gets any other one.
+        // Use a different fresh seed, so that `seed` is never omitted.
         let any_other = Seed(self.seed.0 ^ 1);
         read.and_then(|options| options.resolve(any_other)).is_ok_and(|config| config == *self)
     }
@@ -70,7 +70,7 @@ fn inline(fault: &TimedFault) -> String {
     line
 }
 
-/// A line of text as lines of a comment.
+/// Wraps a line of text into TOML comment lines.
 fn wrapped(text: &str) -> Vec<String> {
     let mut lines = vec!["#".to_owned()];
     for word in text.split_whitespace() {

@@ -1,4 +1,4 @@
-//! The checks of a configuration, before anything is started.
+//! Validates a configuration before anything is started.
 
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ impl TestConfig {
         })
     }
 
-    /// The testbeds of machines need a list of them, and the others take none.
+    /// The `ssh` and `attached` testbeds require an inventory, and the others reject one.
     fn check_hosts(&self) -> Result<(), ConfigError> {
         let count = self.hosts.machines.len();
         check(count == 0 || self.has_machines(), "--hosts", || {

@@ -7,20 +7,21 @@ use serde::{Deserialize, Serialize};
 
 use super::{ConfigError, TestConfig, check};
 
-/// The user's commands by name. An application fault runs them on a node; `{node}` and `{address}` stand for the node's.
+/// The user's commands for application faults, by name. They run on a node, with the variables `{node}` and
+/// `{address}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct UserCommands(pub BTreeMap<String, NodeCommand>);
 
 impl UserCommands {
-    /// The names of the commands that do not replace a command of the system.
+    /// Returns the names of the commands that do not override one of the system's.
     pub fn own_names(&self) -> Vec<String> {
         let is_own =
             |name: &&String| NodeCommandName::STANDARD.iter().all(|command| command.key() != name.as_str());
         self.0.keys().filter(is_own).cloned().collect()
     }
 
-    /// The commands for one node.
+    /// Returns the commands with one node's variables expanded.
     pub fn of_node(&self, name: &str, address: &str) -> BTreeMap<String, NodeCommand> {
         let filled = |command: &NodeCommand| command.filled(&[("node", name), ("address", address)]);
         self.0.iter().map(|(name, command)| (name.clone(), filled(command))).collect()

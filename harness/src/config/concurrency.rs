@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A number of client threads, absolute or for each node: `10`, `2n`.
+/// A number of client threads, in total or per node: `10`, `2n`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "toml::Value", into = "String")]
 pub enum Concurrency {
@@ -16,7 +16,7 @@ pub enum Concurrency {
 }
 
 impl Concurrency {
-    /// The number of threads on a cluster of `nodes`.
+    /// Returns the total number of threads for a cluster of `nodes`.
     pub fn threads(self, nodes: usize) -> usize {
         match self {
             Concurrency::Threads(threads) => threads,
@@ -52,7 +52,7 @@ impl FromStr for Concurrency {
     }
 }
 
-/// In TOML, `concurrency = 10` and `concurrency = "2n"` are both natural.
+/// Accepts both `concurrency = 10` and `concurrency = "2n"`.
 impl TryFrom<toml::Value> for Concurrency {
     type Error = String;
 

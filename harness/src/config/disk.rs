@@ -4,7 +4,7 @@ use labrys_nemesis::{DiskKind, Family, Fault, FaultKind, PowerLoss};
 
 use super::{ClockBy, ConfigError, NETNS, TestConfig, check};
 
-/// The only one of power cuts and disk faults that a real file system supports.
+/// The only storage fault kind that a real file system supports.
 const PLAIN: &str = "power-cut-plain";
 
 impl TestConfig {
@@ -18,7 +18,7 @@ impl TestConfig {
         }
     }
 
-    /// A real file system works only for nodes on this machine, and of power cuts and disk faults supports only [`PLAIN`].
+    /// ext4 works only for local nodes, and supports no storage fault but [`PLAIN`].
     pub(super) fn check_disk(&self) -> Result<(), ConfigError> {
         if self.disk != DiskKind::Ext4 {
             return Ok(());

@@ -1,5 +1,4 @@
-//! The options about faults: the planned kinds, each with its interval, the families that must take effect, and the
-//! checks of faults that a file gives.
+//! Parses and validates the fault options: planned kinds and their intervals, required families, and explicit faults.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,7 +21,7 @@ const NOT_BY_AGENTS: &str = "an agent changes only its own machine, and Labrys d
 /// Longest delay of a sync: a process that waits for a sync cannot be killed in that time.
 const LONGEST_SYNC_MS: u64 = 3_000;
 
-/// The kinds that `all` stands for, as far as the testbed supports them: a correct system tolerates them.
+/// Returns the families that `all` selects where the testbed supports them: those that a correct system must tolerate.
 pub(crate) fn tolerated() -> impl Iterator<Item = &'static str> {
     Family::ALL.into_iter().filter(|family| *family != Family::Restart).map(Family::name)
 }
@@ -37,7 +36,7 @@ pub enum ClockBy {
     Libfaketime,
 }
 
-/// Reads the file of `--faults`. An empty list is refused, because it would mean that the faults are planned.
+/// Reads the `--faults` file. Rejects an empty list, which would silently select planned faults.
 pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
     let faults = FaultList::read(Path::new(path)).map_err(|error| error.to_string())?;
     if faults.0.is_empty() {
@@ -54,14 +53,14 @@ const KEEP_FROM_OPENING: [&str; 3] = ["resource", "resource-descriptors", "resou
 /// The library multiplies the time since its beginning by the rate in 64 bits.
 const FASTEST_BY_LIBRARY_PERCENT: i32 = 1_000;
 
-/// Refuses an interval that is too short for the planner.
+/// Rejects an interval that is too short for the planner.
 pub(super) fn check_interval(option: &'static str, interval: Duration) -> Result<(), ConfigError> {
     check(interval >= Duration::from_millis(MINIMUM_INTERVAL_MS), option, || {
         format!("{} is too short. Use at least {MINIMUM_INTERVAL_MS}ms", humantime::format_duration(interval))
     })
 }
 
-/// The node that sends, but receives nothing from the other nodes, in the liveness check at the end of a run.
+/// The node that can send but not receive during the liveness check at the end of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum InboundCut {
@@ -76,13 +75,13 @@ pub enum InboundCut {
 }
 
 impl InboundCut {
-    /// A leader is kept if it leads for so many times the time that an election takes.
+    /// A leader counts as stable after this many failover times.
     pub const STABLE_FAILOVER_TIMES: u32 = 10;
 
-    /// The kind of faults that [`InboundCut::Removed`] needs.
+    /// The fault kind that [`InboundCut::Removed`] needs.
     pub const REMOVAL: &str = "membership-remove";
 
-    /// As `--inbound-cut` has it.
+    /// Returns the value of `--inbound-cut`.
     pub fn name(self) -> &'static str {
         match self {
             InboundCut::None => "none",
@@ -92,12 +91,12 @@ impl InboundCut {
         }
     }
 
-    /// What is done to this node.
+    /// Describes the fault applied to `node`.
     pub fn in_words(self, node: &str) -> String {
         format!("with --inbound-cut {}, {node} could send but not receive", self.name())
     }
 
-    /// What is wrong if the check fails with this node.
+    /// Describes a failure of the check with `node` cut off.
     pub fn failure(self, node: &str) -> String {
         let wrong = match self {
             InboundCut::Leader => "the other nodes did not replace it",
@@ -108,12 +107,12 @@ impl InboundCut {
 }
 
 impl TestConfig {
-    /// Whether faults are asked for.
+    /// Returns whether any faults are configured.
     pub fn has_faults(&self) -> Result<bool, ConfigError> {
         Ok(!self.faults.0.is_empty() || !self.fault_kinds()?.is_empty())
     }
 
-    /// The kinds of faults to plan, each once; `all` stands for the families that the testbed supports.
+    /// Returns the distinct fault kinds to plan, with `all` expanded to the families that the testbed supports.
     pub fn fault_kinds(&self) -> Result<Vec<FaultKind>, ConfigError> {
         let names =
             self.nemesis.iter().map(|entry| entry.split_once('=').map_or(entry.as_str(), |(name, _)| name));
@@ -123,7 +122,7 @@ impl TestConfig {
                 "all" => tolerated().filter_map(|family| self.of_all(family)).collect(),
                 name => vec![name],
             };
-            // `all` leaves out what does not work here. A running cluster without the permission for faults has none, which is an error.
+            // `all` skips unsupported kinds, except on an attached cluster that forbids faults, where it is an error.
             let leaves_out = name == "all" && (self.testbed != ATTACHED || self.hosts.faults);
             for name in names {
                 let kind: FaultKind = name.parse().map_err(|error| invalid("--nemesis", error))?;
@@ -176,7 +175,7 @@ impl TestConfig {
         }
     }
 
-    /// The kinds that have an interval of their own.
+    /// Returns the kinds that have their own interval.
     pub fn own_intervals(&self) -> Result<Vec<(FaultKind, Duration)>, ConfigError> {
         let mut intervals = Vec::new();
         for (name, text) in self.nemesis.iter().filter_map(|entry| entry.split_once('=')) {
@@ -190,7 +189,7 @@ impl TestConfig {
         Ok(intervals)
     }
 
-    /// The families of faults that must take effect, in order, each once.
+    /// Returns the families that must take effect, sorted and distinct.
     pub fn required_families(&self) -> Result<Vec<Family>, ConfigError> {
         let planned = self.fault_kinds()?.into_iter().filter_map(|kind| kind.family());
         let asked_for: BTreeSet<Family> = match self.faults.0.is_empty() {
@@ -305,7 +304,7 @@ impl TestConfig {
         })
     }
 
-    /// The run lasts until its last fault is undone.
+    /// The run lasts until its last fault is undone, so that must not be long after the time limit.
     fn check_end_of_faults(&self) -> Result<(), ConfigError> {
         let latest = self.time_limit.saturating_add(self.recovery_timeout);
         let ends = self.faults.0.iter().map(|timed| timed.at_ms.saturating_add(timed.duration_ms));

@@ -1,17 +1,13 @@
-//! What a test is: the options a person gives, in flags or in a TOML file, and the resolved configuration that a run
-//! records as `test.toml`.
+//! The configuration of a test.
 //!
-//! [`TestOptions`] has every option once, for both the command line and the file. Flags win over the file, the file wins
-//! over the defaults. [`TestConfig`] is complete: written to the run directory, and itself a valid campaign file, so that
-//! `labrys test RUN_DIR/test.toml` runs the same test again.
+//! [`TestOptions`] declares each option once, for both flags and TOML files. Flags override the file, and the file
+//! overrides the defaults. Unset options can also be randomized from the seed ([`crate::swarm`]).
 //!
-//! The same description serves real nodes, machines reached by ssh and the simulator. What only the simulator knows is in the table
-//! `[simulation]` ([`SimulationOptions`]).
+//! [`TestConfig`] is the resolved configuration. A run records it as `test.toml`, which is itself a valid campaign
+//! file: `labrys test RUN_DIR/test.toml` repeats the test.
 //!
-//! What is absent has its default, or is drawn from the seed ([`crate::swarm`]).
-//!
-//! The options are declared here. The modules `concurrency`, `commands`, `disk`, `faults` and `checks` say how some of them are
-//! written, what they mean, and which values are refused.
+//! The same configuration serves all testbeds. Simulator-only options are in the `[simulation]` table
+//! ([`SimulationOptions`]).
 
 mod campaign;
 mod checks;
@@ -45,7 +41,7 @@ use self::commands::read_command;
 use self::faults::read_faults;
 pub(crate) use self::faults::tolerated;
 
-/// A configuration that cannot be run.
+/// An invalid configuration.
 #[derive(Debug, Error)]
 #[allow(missing_docs, reason = "the messages say what it is")]
 pub enum ConfigError {
@@ -59,7 +55,7 @@ pub enum ConfigError {
     Invalid { option: &'static str, problem: String },
 }
 
-/// What the verdict of a run rests on.
+/// The evidence that a run's verdict is based on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Checks {
@@ -104,13 +100,13 @@ macro_rules! options {
                 $(#[serde(with = $with)])?
                 pub $field: $type,
             )+
-            /// What only the simulator knows.
+            /// Simulator-only options.
             #[serde(skip_serializing_if = "SimulationOptions::is_default")]
             pub simulation: SimulationOptions,
         }
 
         impl TestOptions {
-            /// These options, and `other`'s where these say nothing.
+            /// Returns these options, falling back to `other` for those that are unset.
             pub fn or(self, other: TestOptions) -> TestOptions {
                 let option = joined(self.option.clone(), other.option.clone());
                 let simulation = self.simulation.or(other.simulation);
@@ -120,7 +116,8 @@ macro_rules! options {
                 TestOptions { option, secret, simulation, swarm, ..rest }
             }
 
-            /// The complete configuration, checked. `fresh_seed` is used if none was given. Nothing is drawn here: [`crate::swarm::drawn`] comes before.
+            /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was given. To randomize
+            /// options, call [`crate::swarm::drawn`] first.
             pub fn resolve(self, fresh_seed: Seed) -> Result<TestConfig, ConfigError> {
                 let config = self.with_defaults(fresh_seed);
                 config.validate()?;
@@ -160,7 +157,7 @@ macro_rules! options {
     };
 }
 
-/// How long a run lasts if nothing asks for more.
+/// The default duration of a run.
 pub(crate) const USUAL_TIME_LIMIT: Duration = Duration::from_secs(30);
 
 options! {
@@ -292,7 +289,10 @@ impl TestOptions {
             .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })
     }
 
-    /// As the text of a campaign file. For options that [`TestOptions::resolve`] accepts: it refuses what TOML cannot say.
+    /// Serializes the options as a campaign file.
+    ///
+    /// # Panics
+    /// If TOML cannot represent them. [`TestOptions::resolve`] rejects such options.
     pub fn to_toml(&self) -> String {
         secrets::to_concealed_toml(self)
             .unwrap_or_else(|error| unreachable!("valid options are always TOML: {error}"))
@@ -302,21 +302,21 @@ impl TestOptions {
 /// The testbed of network namespaces on this machine.
 pub const NETNS: &str = "netns";
 
-/// The testbed of machines that are reached by ssh.
+/// The testbed of machines reached by ssh.
 pub const SSH: &str = "ssh";
 
-/// The testbed of nodes that run already (`--attach`).
+/// The testbed of a cluster that is already running (`--attach`).
 pub const ATTACHED: &str = "attached";
 
-/// The testbed that simulates everything.
+/// The simulated testbed.
 pub const SIMULATOR: &str = "sim";
 
-/// The testbeds that `--testbed` can name.
+/// The values of `--testbed`.
 pub const TESTBEDS: &[&str] = &[NETNS, SSH, ATTACHED, SIMULATOR];
 
 const DEFAULT_SYSTEM: &str = "labrys-store";
 
-/// Options of the system from the command line and from a file; the former have precedence.
+/// Merges two lists of `NAME=VALUE` options by name. `first` takes precedence.
 pub(crate) fn joined(first: Option<Vec<String>>, second: Option<Vec<String>>) -> Option<Vec<String>> {
     let (Some(mut first), Some(second)) = (first.clone(), second.clone()) else { return first.or(second) };
     let name = |option: &String| option.split('=').next().unwrap_or_default().to_owned();
@@ -327,12 +327,12 @@ pub(crate) fn joined(first: Option<Vec<String>>, second: Option<Vec<String>>) ->
 
 #[allow(missing_docs, reason = "the names say it")]
 impl TestConfig {
-    /// The configuration of a test without options; its seed has no meaning.
+    /// Returns the default configuration, with a placeholder seed.
     pub fn defaults() -> TestConfig {
         TestOptions::default().with_defaults(Seed(0))
     }
 
-    /// The interval by which fault-free periods are measured.
+    /// Returns the interval that fault-free periods scale with.
     fn longest_interval(&self) -> Duration {
         match self.nemesis_interval.is_zero() {
             true => self.failover_time.saturating_mul(10),
@@ -341,7 +341,6 @@ impl TestConfig {
     }
 
     pub fn to_toml(&self) -> String {
-        // Every field is a plain value, which TOML can say.
         secrets::to_concealed_toml(self)
             .unwrap_or_else(|error| unreachable!("a configuration is always TOML: {error}"))
     }
@@ -364,7 +363,7 @@ impl TestConfig {
         self.testbed == SIMULATOR
     }
 
-    /// Whether the nodes are machines that a file lists.
+    /// Returns whether the nodes are machines from an inventory.
     pub fn has_machines(&self) -> bool {
         [SSH, ATTACHED].contains(&self.testbed.as_str())
     }
@@ -385,12 +384,12 @@ impl TestConfig {
         }
     }
 
-    /// The isolation level; the default if the workload has guarantees instead.
+    /// Returns the isolation level, or the default if the workload uses session guarantees.
     pub fn consistency_level(&self) -> Level {
         Level::named(&self.consistency).unwrap_or_default()
     }
 
-    /// The value of an option of the system, if it is given.
+    /// Returns the value of a system option, if it is set.
     pub fn system_option(&self, name: &str) -> Option<&str> {
         let mut options = self.option.iter().filter_map(|option| option.split_once('='));
         options.find(|(known, _)| *known == name).map(|(_, value)| value)
@@ -403,7 +402,8 @@ impl TestConfig {
     }
 }
 
-/// Whether the operations of a workload can be held to `consistency`: those of sessions to a guarantee, all others to an isolation level.
+/// Returns whether `consistency` applies to `workload`: a session guarantee for `sessions`, otherwise an isolation
+/// level.
 pub(crate) fn is_level_of(workload: &str, consistency: &str) -> bool {
     match workload {
         sessions::NAME => Guarantee::named(consistency).is_some(),
@@ -411,7 +411,7 @@ pub(crate) fn is_level_of(workload: &str, consistency: &str) -> bool {
     }
 }
 
-/// A value that `option` cannot have.
+/// Returns the error for an invalid value of `option`.
 pub fn invalid(option: &'static str, problem: String) -> ConfigError {
     ConfigError::Invalid { option, problem }
 }

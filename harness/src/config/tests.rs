@@ -11,7 +11,7 @@ fn recorded(config: &TestConfig) -> TestConfig {
     options(&config.to_toml()).resolve(Seed(0)).expect("valid")
 }
 
-/// The run that these options describe. What it records is a campaign that describes the same.
+/// Resolves these options, and checks that the recorded configuration resolves to the same.
 fn config(text: &str) -> TestConfig {
     let config = options(text).resolve(Seed(1)).unwrap_or_else(|error| panic!("{text}: {error}"));
     assert_eq!(recorded(&config), config, "{text}");
@@ -26,7 +26,7 @@ fn problem(text: &str) -> String {
     options(text).resolve(Seed(1)).expect_err(text).to_string()
 }
 
-/// Each of these options, added to `others`, makes no sense, and the error says why.
+/// Checks that each case, combined with `others`, is rejected with the expected message.
 fn refused(others: &str, cases: &[(&str, &str)]) {
     for (text, expected) in cases {
         let problem = problem(&format!("{others}\n{text}"));
@@ -336,7 +336,7 @@ fn machine_clocks_are_changed_only_on_request_and_only_as_machines_can() {
     ];
     refused(&real, &cases);
     for (more, _) in cases {
-        // The store's own clock can.
+        // The store's own clock supports all of them.
         config(&format!("{more}\n{TWO_MACHINES}"));
     }
     config(&format!("{}{real}", fault("{ drift-percent = -10 }")));
@@ -361,7 +361,7 @@ fn ext4_supports_power_cuts_and_no_other_disk_fault() {
     assert!(names.contains(&"power-cut-plain"), "{names:?}");
     assert!(!names.contains(&"power-cut") && !names.contains(&"disk"), "{names:?}");
     let cut = "{ at-ms = 1, duration-ms = 1, kind = 'power-cut', target = 'all', loss = 'everything' }";
-    // What is listed takes the place of what is planned.
+    // Explicit faults replace planned ones.
     config(&format!("disk = 'ext4'\nnemesis = ['disk']\nfaults = [{cut}]"));
 
     let slow = "{ at-ms = 1, duration-ms = 1, kind = 'disk', target = 'all', fault = { slow-sync-ms = 3 } }";

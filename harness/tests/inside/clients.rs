@@ -1,4 +1,4 @@
-//! Faults of clients' links on real nodes of the reference store: clients do not reach a node that its peers and the observer reach.
+//! Faults on client links: clients cannot reach a node that its peers and the observer can.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -7,31 +7,31 @@ use labrys_nemesis::{CLIENTS, Cut, Effect, Fault, Link};
 use labrys_store::client::StatusClient;
 use labrys_testbed::{OBSERVER_ADDRESS, hosts_from};
 
-use super::nemesis::{Scene, Stage, WITHIN};
+use super::nemesis::{Fixture, FixtureTest, TIMEOUT};
 use super::scenario::{Result, eventually, same};
 
-pub const SCENES: &[Scene] = &[
-    ("a_node_whose_requests_of_clients_are_lost_is_reached_by_its_peers_and_the_observer", |stage| {
-        cut(stage, &Link { from: CLIENTS.to_owned(), to: "n2".to_owned() })
+pub const TESTS: &[FixtureTest] = &[
+    ("dropping_client_requests_spares_peers_and_the_observer", |fixture| {
+        cut(fixture, &Link { from: CLIENTS.to_owned(), to: "n2".to_owned() })
     }),
-    ("a_node_whose_replies_to_clients_are_lost_is_reached_by_its_peers_and_the_observer", |stage| {
-        cut(stage, &Link { from: "n2".to_owned(), to: CLIENTS.to_owned() })
+    ("dropping_client_replies_spares_peers_and_the_observer", |fixture| {
+        cut(fixture, &Link { from: "n2".to_owned(), to: CLIENTS.to_owned() })
     }),
 ];
 
-/// Long enough for many answers, short enough to wait for none.
+/// Much longer than a normal response, but short enough to wait out.
 const NO_ANSWER_FOR: Duration = Duration::from_millis(400);
 
-fn cut(stage: &Stage, link: &Link) -> Result {
-    let mut client = stage.nemesis()?;
-    let address = stage.db.client_address(1);
+fn cut(fixture: &Fixture, link: &Link) -> Result {
+    let mut client = fixture.nemesis()?;
+    let address = fixture.db.client_address(1);
     let mut as_client = StatusClient::new(&address)?;
     let new_as_client = || StatusClient::new(&address);
     let mut as_observer = new_as_client()?.from_address(IpAddr::V4(OBSERVER_ADDRESS));
     let answers =
-        |asker: &mut StatusClient, within| stage.runtime.block_on(asker.status(None, within)).is_ok();
-    same("a client is answered before", answers(&mut as_client, WITHIN), true)?;
-    same("the observer is answered before", answers(&mut as_observer, WITHIN), true)?;
+        |asker: &mut StatusClient, within| fixture.runtime.block_on(asker.status(None, within)).is_ok();
+    same("a client is answered before", answers(&mut as_client, TIMEOUT), true)?;
+    same("the observer is answered before", answers(&mut as_observer, TIMEOUT), true)?;
 
     let cut = Fault::Partition(Cut {
         description: "of a client".to_owned(),
@@ -41,9 +41,9 @@ fn cut(stage: &Stage, link: &Link) -> Result {
     client.apply(0, cut)?;
     same("answered over the established connection", answers(&mut as_client, NO_ANSWER_FOR), false)?;
     same("answered over a new one", answers(&mut new_as_client()?, NO_ANSWER_FOR), false)?;
-    same("the observer is answered", answers(&mut as_observer, WITHIN), true)?;
+    same("the observer is answered", answers(&mut as_observer, TIMEOUT), true)?;
     eventually("n2 follows a leader", || {
-        let status = stage.runtime.block_on(as_observer.status(None, WITHIN));
+        let status = fixture.runtime.block_on(as_observer.status(None, TIMEOUT));
         status.is_ok_and(|status| status.leader.is_some())
     })?;
     let report = client.undo(0)?;
@@ -52,11 +52,11 @@ fn cut(stage: &Stage, link: &Link) -> Result {
             && matches!(&seen.effect, Effect::PacketsDropped { from, packets, .. } if *from == link.from && *packets > 0)
     });
     same("packets of the link were seen to be dropped", has_taken_effect, true)?;
-    same("a client is answered afterwards", answers(&mut new_as_client()?, WITHIN), true)?;
-    stage.recovers()?;
+    same("a client is answered afterwards", answers(&mut new_as_client()?, TIMEOUT), true)?;
+    fixture.recovers()?;
 
-    let hosts = hosts_from(&stage.setting.testbed)?;
-    same("hosts with the clients' one", hosts.len(), 4)?;
+    let hosts = hosts_from(&fixture.config.testbed)?;
+    same("hosts, including the clients'", hosts.len(), 4)?;
     for host in hosts {
         let saved = host.run("iptables-save", &["-t", "filter"])?;
         same("rules are left", saved.contains("LABRYS"), false)?;

@@ -1,34 +1,34 @@
-//! Clock faults on real nodes of the reference store. What a node's clock reads is asked as clients ask: its uptime, which it counts
-//! with the clock that its leases hang on.
+//! Clock faults on real nodes of the reference store. A node's clock is read through its reported uptime, which uses
+//! the same clock as its leases.
 
 use labrys_nemesis::{ClockChange, ClockMeans, Effect, Fault, FaultReport, Nodes};
 
-use super::nemesis::{Scene, Stage, effects};
+use super::nemesis::{Fixture, FixtureTest, effects};
 use super::scenario::{Identity, Result, contains, eventually, same};
 use super::store;
 
-pub const SCENES: &[Scene] = &[
+pub const TESTS: &[FixtureTest] = &[
     ("a_clock_fault_takes_effect_and_is_undone", jumps_freezes_and_drifts),
     ("a_restarted_node_still_has_the_clock_fault", wrong_clock_after_restart),
     ("clocks_are_right_after_the_harness_was_killed", frozen_by_a_harness_that_is_killed),
     ("clocks_are_healed_from_the_journal_alone", clock_healed),
 ];
 
-pub const SCENES_WITH_LIBFAKETIME: &[Scene] = &[
+pub const LIBFAKETIME_TESTS: &[FixtureTest] = &[
     ("a_clock_fault_by_libfaketime_takes_effect_and_is_undone", jumps_freezes_and_drifts),
     ("a_node_under_libfaketime_is_healed_after_the_harness_was_killed", frozen_by_a_harness_that_is_killed),
 ];
 
-/// An hour: no test takes so long, so only a jump explains it.
+/// One hour: no test runs that long, so only a jump explains it.
 const JUMP_MS: u64 = 3_600_000;
 
-impl Stage {
-    /// What the clock of `n2` reads.
+impl Fixture {
+    /// Reads the clock of `n2`.
     fn reading_ms(&self) -> Result<u64> {
         self.status_of(1).map(|status| status.uptime_ms)
     }
 
-    /// Only commands for right clocks are left.
+    /// Checks that every clock is configured to run correctly, and that no fault is outstanding.
     fn assert_clean(&self) -> Result {
         for node in 0..3 {
             let (file, right) = match self.db.daemon_spec(node).clock.ok_or("no clock")? {
@@ -47,7 +47,7 @@ fn of_n2(change: ClockChange) -> Fault<Nodes> {
     Fault::Clock { target: vec!["n2".to_owned()], change }
 }
 
-/// Runs a scenario; nothing of it is in the shared memory of the machine, because the nodes have another one.
+/// Runs a scenario, and checks that it leaves nothing in the host's `/dev/shm`.
 pub fn in_directory(identity: Identity, scenario: &str) -> Result {
     store::in_directory(identity, scenario)?;
     same("what is left in shared memory", left_in_shared_memory()?, Vec::new())
@@ -60,23 +60,23 @@ fn left_in_shared_memory() -> Result<Vec<String>> {
     Ok(names.filter(|name| name.contains("labrys-n") || name.contains("faketime_")).collect())
 }
 
-fn jumps_freezes_and_drifts(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn jumps_freezes_and_drifts(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
 
     let report = client.apply(0, of_n2(ClockChange::JumpMs(JUMP_MS)))?;
     same("an hour at one moment", jump_us(&report), Some(3_600_000_000))?;
-    same("it is an hour ahead", stage.reading_ms()? >= JUMP_MS, true)?;
+    same("it is an hour ahead", fixture.reading_ms()? >= JUMP_MS, true)?;
     client.undo(0)?;
-    same("it never runs back", stage.reading_ms()? >= JUMP_MS, true)?;
+    same("it never runs back", fixture.reading_ms()? >= JUMP_MS, true)?;
 
     let report = client.apply(1, of_n2(ClockChange::Freeze))?;
     same("it took effect", report.evidence.took_effect, true)?;
-    let frozen_at = stage.reading_ms()?;
-    eventually("another node's clock goes on", || stage.other_node_goes_on())?;
-    same("it stands still", stage.reading_ms()?, frozen_at)?;
+    let frozen_at = fixture.reading_ms()?;
+    eventually("another node's clock advances", || fixture.other_clock_advances())?;
+    same("it is frozen", fixture.reading_ms()?, frozen_at)?;
     let report = client.undo(1)?;
     same("it is right", matches!(effects(&report).last(), Some(Effect::ClockRight { .. })), true)?;
-    eventually("it goes on", || stage.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    eventually("it advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
 
     let report = client.apply(2, of_n2(ClockChange::DriftPercent(-50)))?;
     let lost = effects(&report).into_iter().find_map(|effect| match effect {
@@ -85,15 +85,15 @@ fn jumps_freezes_and_drifts(stage: &Stage) -> Result {
     });
     let (lost_us, within_us) = lost.ok_or("its clock was not read")?;
     same("half of the time is lost", (lost_us * 2 - within_us).abs() <= 4, true)?;
-    same("something was watched", within_us >= 10_000, true)?;
+    same("the drift was measured over 10 ms or more", within_us >= 10_000, true)?;
     client.undo(2)?;
 
-    stage.assert_clean()
+    fixture.assert_clean()
 }
 
-impl Stage {
-    /// Whether the clock of `n1` reads more than it did when it was asked first.
-    fn other_node_goes_on(&self) -> bool {
+impl Fixture {
+    /// Returns whether the clock of `n1` advances between two readings.
+    fn other_clock_advances(&self) -> bool {
         let uptime = || self.status_of(0).map(|status| status.uptime_ms);
         uptime().is_ok_and(|first| uptime().is_ok_and(|second| second > first))
     }
@@ -106,43 +106,43 @@ fn jump_us(report: &FaultReport) -> Option<i64> {
     })
 }
 
-fn wrong_clock_after_restart(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn wrong_clock_after_restart(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     client.apply(0, of_n2(ClockChange::JumpMs(JUMP_MS)))?;
     client.apply(1, Fault::Kill { target: vec!["n2".to_owned()] })?;
     let report = client.apply(2, of_n2(ClockChange::Freeze))?;
-    same("nobody read it", effects(&report), vec![&Effect::ClockUnread])?;
+    same("a dead node does not read its clock", effects(&report), vec![&Effect::ClockUnread])?;
     same("and it had no effect", report.evidence.took_effect, false)?;
     client.undo(1)?;
-    eventually("it serves", || stage.reading_ms().is_ok())?;
-    let reading = stage.reading_ms()?;
+    eventually("it serves", || fixture.reading_ms().is_ok())?;
+    let reading = fixture.reading_ms()?;
     same("the jump was its predecessor's", reading < JUMP_MS, true)?;
-    eventually("another node's clock goes on", || stage.other_node_goes_on())?;
-    same("it stands still from the beginning", stage.reading_ms()?, reading)?;
+    eventually("another node's clock advances", || fixture.other_clock_advances())?;
+    same("it is frozen from the start", fixture.reading_ms()?, reading)?;
     client.undo_all()?;
-    stage.assert_clean()
+    fixture.assert_clean()
 }
 
-fn frozen_by_a_harness_that_is_killed(stage: &Stage) -> Result {
+fn frozen_by_a_harness_that_is_killed(fixture: &Fixture) -> Result {
     let mut frozen_at = 0;
-    stage.kill_harness_after(vec![of_n2(ClockChange::Freeze)], |_| {
-        frozen_at = stage.reading_ms()?;
-        eventually("another node's clock goes on", || stage.other_node_goes_on())?;
-        same("it stands still", stage.reading_ms()?, frozen_at)
+    fixture.kill_harness_after(vec![of_n2(ClockChange::Freeze)], |_| {
+        frozen_at = fixture.reading_ms()?;
+        eventually("another node's clock advances", || fixture.other_clock_advances())?;
+        same("it is frozen", fixture.reading_ms()?, frozen_at)
     })?;
-    eventually("it goes on", || stage.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
-    stage.assert_clean()
+    eventually("it advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    fixture.assert_clean()
 }
 
-fn clock_healed(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn clock_healed(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     client.apply(0, of_n2(ClockChange::Freeze))?;
-    stage.kill_nemesis()?;
-    let frozen_at = stage.reading_ms()?;
-    eventually("another node's clock goes on", || stage.other_node_goes_on())?;
-    same("it stands still", stage.reading_ms()?, frozen_at)?;
-    stage.heals(1)?;
-    eventually("it goes on", || stage.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
-    stage.recovers()?;
-    stage.assert_clean()
+    fixture.kill_nemesis()?;
+    let frozen_at = fixture.reading_ms()?;
+    eventually("another node's clock advances", || fixture.other_clock_advances())?;
+    same("it is frozen", fixture.reading_ms()?, frozen_at)?;
+    fixture.heals(1)?;
+    eventually("it advances", || fixture.reading_ms().is_ok_and(|reading| reading > frozen_at))?;
+    fixture.recovers()?;
+    fixture.assert_clean()
 }

@@ -1,5 +1,5 @@
-//! Disk faults and power cuts on real nodes of the reference store: what they had acknowledged is there afterwards, and what ends of a
-//! disk is started again.
+//! Disk faults and power cuts on real nodes of the reference store: the cluster recovers, and nodes that exit because
+//! of their disk are restarted.
 
 use std::fs::Metadata;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,23 +9,23 @@ use std::process::Command;
 use labrys_nemesis::{DiskFault, DiskKind, Effect, Fault, Nodes, PowerLoss, run_disk};
 use labrys_testbed::disks;
 
-use super::nemesis::{Scene, Stage, effects};
+use super::nemesis::{Fixture, FixtureTest, effects};
 use super::scenario::{Body, Identity, Result, eventually, open_directory, same};
 use super::store;
 
-pub const SCENES: &[Scene] = &[
+pub const TESTS: &[FixtureTest] = &[
     ("all_nodes_lose_power_at_once_and_the_cluster_comes_back", all_without_power),
     ("a_node_exits_with_a_full_disk_and_is_restarted_when_there_is_space", full_disk),
     ("disks_are_healed_from_the_journal_alone", disk_healed),
-    ("disks_are_well_after_the_harness_was_killed", disk_of_orphans),
+    ("disks_are_healed_after_the_harness_was_killed", disk_of_orphans),
 ];
 
-/// On a real file system, which takes root.
-pub const SCENES_OF_ROOT: &[Scene] = &[
+/// Tests on a real file system, which need root.
+pub const ROOT_TESTS: &[FixtureTest] = &[
     ("all_nodes_lose_power_at_once_on_ext4_and_the_cluster_comes_back", ext4_without_power),
     ("nodes_on_ext4_are_healed_from_the_journal_alone", ext4_healed),
-    ("nodes_on_ext4_are_well_after_the_harness_was_killed", ext4_of_orphans),
-    ("when_all_is_killed_the_mounts_of_ext4_and_their_loop_devices_go_too", ext4_left_alone),
+    ("nodes_on_ext4_are_healed_after_the_harness_was_killed", ext4_of_orphans),
+    ("ext4_mounts_and_loop_devices_vanish_with_the_namespaces", ext4_left_alone),
 ];
 
 pub const BODIES: &[Body] = &[("disk", |_, arguments| {
@@ -33,10 +33,10 @@ pub const BODIES: &[Body] = &[("disk", |_, arguments| {
     Ok(())
 })];
 
-/// Why a disk that can fail cannot be mounted by `identity`. Most systems let everybody open the device; without udev it is root's alone.
-pub fn refusal_of_fuse(identity: Identity) -> Option<String> {
-    let everybodys = |device: Metadata| device.permissions().mode() & 0o006 == 0o006;
-    match std::fs::metadata("/dev/fuse").map(everybodys) {
+/// Returns why `identity` cannot mount a FUSE disk, if it cannot. Without udev, only root may open the device.
+pub fn fuse_skip_reason(identity: Identity) -> Option<String> {
+    let is_world_accessible = |device: Metadata| device.permissions().mode() & 0o006 == 0o006;
+    match std::fs::metadata("/dev/fuse").map(is_world_accessible) {
         Err(error) => Some(format!("/dev/fuse: {error}")),
         Ok(false) if identity == Identity::OrdinaryUser => {
             Some("/dev/fuse is not open to everybody (chmod 666 /dev/fuse)".to_owned())
@@ -45,8 +45,8 @@ pub fn refusal_of_fuse(identity: Identity) -> Option<String> {
     }
 }
 
-/// Why they cannot be run.
-pub fn refusal_of_ext4() -> Option<String> {
+/// Returns why an ext4 image cannot be mounted, if it cannot.
+pub fn ext4_skip_reason() -> Option<String> {
     let probe = "d=$(mktemp -d) && truncate -s 8M $d/image && PATH=$PATH:/usr/sbin:/sbin && mkfs.ext4 -q -F $d/image && \
         mkdir $d/mount && mount -t ext4 -o loop $d/image $d/mount && umount $d/mount && rm -r $d";
     let output = Command::new("unshare").args(["--mount", "sh", "-c", probe]).output();
@@ -57,7 +57,7 @@ pub fn refusal_of_ext4() -> Option<String> {
     }
 }
 
-/// Outside, when all is over: no file system of ours is mounted there.
+/// Runs a scenario, and checks that it leaves no mount on the host.
 pub fn in_directory(identity: Identity, scenario: &str) -> Result {
     store::in_directory(identity, scenario)?;
     leaves_nothing()
@@ -68,7 +68,7 @@ fn leaves_nothing() -> Result {
     same("mounted outside", mounts.contains("labrys-disk"), false)
 }
 
-/// The same of a real file system: no loop device has a file of the test's.
+/// Like `in_directory`, and also checks that no loop device is left.
 pub fn on_ext4(identity: Identity, scenario: &str) -> Result {
     let directory = open_directory()?;
     store::in_this_directory(identity, scenario, directory.path())?;
@@ -76,7 +76,7 @@ pub fn on_ext4(identity: Identity, scenario: &str) -> Result {
     eventually("its loop devices are free", || loop_files(directory.path()).is_empty())
 }
 
-/// The files below a directory that are the disks of loop devices.
+/// Returns the files below `directory` that back a loop device.
 fn loop_files(directory: &Path) -> Vec<String> {
     let devices = std::fs::read_dir("/sys/block").into_iter().flatten().flatten();
     let files =
@@ -88,14 +88,14 @@ fn of_n2(fault: DiskFault) -> Fault<Nodes> {
     Fault::Disk { target: vec!["n2".to_owned()], fault }
 }
 
-/// All nodes lose power.
+/// Returns a power cut of all nodes.
 fn without_power(loss: PowerLoss) -> Fault<Nodes> {
     Fault::PowerCut { target: ["n1", "n2", "n3"].map(str::to_owned).to_vec(), loss }
 }
 
-impl Stage {
-    /// Unmounts the disks, if there are any; nothing but what the nodes saw is left of them.
-    pub fn disks_go(&mut self) -> Result {
+impl Fixture {
+    /// Unmounts the disks, if any, and checks that only the nodes' data remains.
+    pub fn unmount_disks(&mut self) -> Result {
         if self.disks.is_none() {
             return Ok(());
         }
@@ -106,8 +106,8 @@ impl Stage {
         same("errors", errors.iter().map(ToString::to_string).collect::<Vec<_>>(), Vec::new())?;
         let mounts = std::fs::read_to_string("/proc/self/mountinfo")?;
         same("mounted inside", mounts.contains("labrys-disk"), false)?;
-        for node in &self.setting.testbed.nodes {
-            same("orders", disks::command_file(&node.directory).exists(), false)?;
+        for node in &self.config.testbed.nodes {
+            same("the command file exists", disks::command_file(&node.directory).exists(), false)?;
             let image = node.directory.join("disk.json.ext4");
             same("an image", image.exists(), false)?;
             let data = disks::mount_point(&node.directory).join("data");
@@ -117,52 +117,54 @@ impl Stage {
     }
 }
 
-fn all_without_power(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn all_without_power(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     for (id, loss) in (0..).zip([PowerLoss::Everything, PowerLoss::Torn, PowerLoss::Reordered]) {
         let report = client.apply(id, without_power(loss))?;
         let lost = effects(&report).into_iter().filter(|effect| matches!(effect, Effect::PowerLost { .. }));
         same("nodes without power", lost.count(), 3)?;
         client.undo(id)?;
-        stage.recovers()?;
+        fixture.recovers()?;
     }
     Ok(())
 }
 
-fn full_disk(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn full_disk(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     client.apply(0, of_n2(DiskFault::Full))?;
-    // Started again it writes, and ends of that.
+    // A restart forces a write, which fails.
     client.apply(1, Fault::Kill { target: vec!["n2".to_owned()] })?;
     client.undo(1)?;
-    stage.sees_wanted_ends("n2 has ended of its disk", |ends| ends.iter().any(|end| end == "exit code 6"))?;
+    fixture.wait_for_expected_exits("n2 exits with a disk error", |ends| {
+        ends.iter().any(|end| end == "exit code 6")
+    })?;
     let report = client.undo(0)?;
     same("it took effect", report.evidence.took_effect, true)?;
     let restarted = effects(&report).into_iter().any(|effect| matches!(effect, Effect::Restarted { .. }));
     same("it was started again", restarted, true)
 }
 
-fn disk_healed(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn disk_healed(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     let without_power =
         Fault::PowerCut { target: vec!["n1".to_owned(), "n2".to_owned()], loss: PowerLoss::Torn };
     client.apply(0, without_power)?;
     client.apply(1, of_n2(DiskFault::SyncsFail))?;
-    stage.kill_nemesis()?;
-    stage.heals(2)
+    fixture.kill_nemesis()?;
+    fixture.heals(2)
 }
 
-fn disk_of_orphans(stage: &Stage) -> Result {
-    let probe = disks::mount_point(&stage.setting.testbed.nodes[1].directory).join("probe");
-    stage.kill_harness_after(vec![of_n2(DiskFault::WritesFail)], |_| {
+fn disk_of_orphans(fixture: &Fixture) -> Result {
+    let probe = disks::mount_point(&fixture.config.testbed.nodes[1].directory).join("probe");
+    fixture.kill_harness_after(vec![of_n2(DiskFault::WritesFail)], |_| {
         same("a file can be made", std::fs::write(&probe, "x").is_ok(), false)
     })?;
     std::fs::write(&probe, "x")?;
     Ok(())
 }
 
-fn ext4_without_power(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn ext4_without_power(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     for id in 0..3 {
         let report = client.apply(id, without_power(PowerLoss::Everything))?;
         let of_ext4 = effects(&report)
@@ -172,27 +174,27 @@ fn ext4_without_power(stage: &Stage) -> Result {
         let lost = effects(&report).into_iter().filter(|effect| matches!(effect, Effect::PowerLost { .. }));
         same("nodes without power", lost.count(), 3)?;
         client.undo(id)?;
-        stage.recovers()?;
+        fixture.recovers()?;
     }
-    stage.sees_wanted_ends("whatever ended", |_| true)
+    fixture.wait_for_expected_exits("any exits", |_| true)
 }
 
-fn ext4_healed(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn ext4_healed(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     client.apply(0, without_power(PowerLoss::Everything))?;
-    stage.kill_nemesis()?;
-    stage.heals(1)
+    fixture.kill_nemesis()?;
+    fixture.heals(1)
 }
 
-fn ext4_of_orphans(stage: &Stage) -> Result {
-    stage.kill_harness_after(vec![without_power(PowerLoss::Everything)], |_| Ok(()))
+fn ext4_of_orphans(fixture: &Fixture) -> Result {
+    fixture.kill_harness_after(vec![without_power(PowerLoss::Everything)], |_| Ok(()))
 }
 
-/// Everybody else is killed when this process, the harness of the isolation, ends.
-fn ext4_left_alone(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+/// Exits without cleaning up, so that the kernel has to.
+fn ext4_left_alone(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     client.apply(0, without_power(PowerLoss::Everything))?;
-    let directory = stage.flag.parent().ok_or("no directory")?;
+    let directory = fixture.flag.parent().ok_or("no directory")?;
     same("loop devices in use", loop_files(directory).len(), 3)?;
     std::process::exit(0);
 }

@@ -1,6 +1,8 @@
-//! Tests of what happens inside the isolation: each trial starts this very program again as a *scenario*, which enters the
-//! isolation as `labrys test` does, and looks at it from outside. Run as root, each trial is run twice: as root, and as an
-//! ordinary user. Where the machine forbids namespaces to one of them, its trials are reported as ignored.
+//! Tests that run inside the test namespaces. Each one re-executes this program as a *scenario*, which enters the
+//! namespaces as `labrys test` does, and inspects it from outside.
+//!
+//! Under root, each test runs twice: as root and as an ordinary user. Tests whose prerequisites are missing are
+//! reported as ignored.
 
 mod application;
 mod clients;
@@ -19,34 +21,41 @@ mod triggers;
 
 use std::process::ExitCode;
 
-use labrys_nemesis::DiskKind;
+use labrys_nemesis::{DiskKind, find_libfaketime};
 use libtest_mimic::{Arguments, Trial};
-use nemesis::{Ground, Scene};
+use nemesis::{FixtureTest, NodeEnvironment};
 use scenario::{Body, Identity, Result};
 
-/// A trial's name, and what it does; an error is a failure.
+/// A test's name and body.
 type Case = (&'static str, fn(Identity) -> Result);
 
-/// Runs the scenario with this name, and looks at the machine afterwards.
+/// Runs the named scenario, and inspects the host afterwards.
 type Outside = fn(Identity, &str) -> Result;
 
-const ON_NODES: &[(&[Scene], Ground, Outside)] = &[
-    (clock::SCENES, Ground::Usual, clock::in_directory),
-    (clock::SCENES_WITH_LIBFAKETIME, Ground::Libfaketime, clock::in_directory),
-    (network::SCENES, Ground::Usual, store::in_directory),
-    (clients::SCENES, Ground::Usual, store::in_directory),
-    (application::SCENES, Ground::Usual, store::in_directory),
-    (membership::SCENES, Ground::Usual, store::in_directory),
-    (resource::SCENES, Ground::Usual, store::in_directory),
-    (sequences::SCENES, Ground::Usual, store::in_directory),
-    (triggers::SCENES, Ground::Usual, store::in_directory),
-    (disk::SCENES, Ground::Disks(DiskKind::Fuse), disk::in_directory),
-    (disk::SCENES_OF_ROOT, Ground::Disks(DiskKind::Ext4), disk::on_ext4),
+const FIXTURE_TESTS: &[(&[FixtureTest], NodeEnvironment, Outside)] = &[
+    (clock::TESTS, NodeEnvironment::Plain, clock::in_directory),
+    (clock::LIBFAKETIME_TESTS, NodeEnvironment::Libfaketime, clock::in_directory),
+    (network::TESTS, NodeEnvironment::Plain, store::in_directory),
+    (clients::TESTS, NodeEnvironment::Plain, store::in_directory),
+    (application::TESTS, NodeEnvironment::Plain, store::in_directory),
+    (membership::TESTS, NodeEnvironment::Plain, store::in_directory),
+    (resource::TESTS, NodeEnvironment::Plain, store::in_directory),
+    (sequences::TESTS, NodeEnvironment::Plain, store::in_directory),
+    (triggers::TESTS, NodeEnvironment::Plain, store::in_directory),
+    (disk::TESTS, NodeEnvironment::Disks(DiskKind::Fuse), disk::in_directory),
+    (disk::ROOT_TESTS, NodeEnvironment::Disks(DiskKind::Ext4), disk::on_ext4),
 ];
 
-/// Whatever else can be a scenario.
-const BODIES: &[&[Body]] =
-    &[supervisor::BODIES, testbed::SCENES, testbed::BODIES, store::SCENES, disk::BODIES, nemesis::BODIES];
+/// The scenarios that need no cluster fixture.
+const BODIES: &[&[Body]] = &[
+    supervisor::BODIES,
+    testbed::TESTS,
+    testbed::ROOT_TESTS,
+    testbed::BODIES,
+    store::TESTS,
+    disk::BODIES,
+    nemesis::BODIES,
+];
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args();
@@ -56,22 +65,26 @@ fn main() -> ExitCode {
         return scenario::main(&arguments.collect::<Vec<_>>());
     }
     let mut trials = Vec::new();
-    let no_store = store::refusal();
+    let no_store = store::skip_reason();
     if let Some(reason) = &no_store {
-        eprintln!("skipped, all that need the store: {reason}");
+        eprintln!("ignoring tests that need the store: {reason}");
     }
-    let no_ext4 = disk::refusal_of_ext4();
+    let no_ext4 = disk::ext4_skip_reason();
     if let Some(reason) = &no_ext4 {
-        eprintln!("skipped, all on ext4, which takes root, mkfs.ext4 and loop devices: {reason}");
+        eprintln!("ignoring tests on ext4, which need root, mkfs.ext4 and loop devices: {reason}");
+    }
+    let no_libfaketime = find_libfaketime().is_err();
+    if no_libfaketime {
+        eprintln!("ignoring tests that need libfaketime (apt-get install faketime)");
     }
     for identity in scenario::identities() {
-        let refusal = scenario::refusal(identity);
-        if let Some(reason) = &refusal {
-            eprintln!("skipped as {identity}: {reason}");
+        let skip_reason = scenario::skip_reason(identity);
+        if let Some(reason) = &skip_reason {
+            eprintln!("ignoring all tests as {identity}: {reason}");
         }
-        let no_fuse = disk::refusal_of_fuse(identity);
+        let no_fuse = disk::fuse_skip_reason(identity);
         if let Some(reason) = &no_fuse {
-            eprintln!("skipped as {identity}, all on disks that can fail: {reason}");
+            eprintln!("ignoring FUSE tests as {identity}: {reason}");
         }
         let ordinary: &[Case] = match identity {
             Identity::Root => &[],
@@ -81,26 +94,36 @@ fn main() -> ExitCode {
             let trial = Trial::test(format!("{name}_as_{identity}"), move || run().map_err(Into::into));
             trials.push(trial.with_ignored_flag(is_ignored));
         };
-        let no_namespaces = refusal.is_some();
+        let no_namespaces = skip_reason.is_some();
         for (name, case) in supervisor::CASES.iter().chain(ordinary).copied() {
             add(name, no_namespaces, Box::new(move || case(identity)));
         }
+        // Tests that need root are listed once: for root, or as ignored if these tests do not run as root.
+        let may_be_root = identity == Identity::Root || !nix::unistd::geteuid().is_root();
+        for (name, _) in testbed::ROOT_TESTS.iter().filter(|_| may_be_root) {
+            let is_ignored = no_namespaces
+                || identity != Identity::Root
+                || !std::path::Path::new("/proc/self/autogroup").exists();
+            add(name, is_ignored, Box::new(move || testbed::in_directory(identity, name)));
+        }
         let no_store = no_namespaces || no_store.is_some();
-        for (scenes, outside, is_ignored) in [
-            (testbed::SCENES, testbed::in_directory as Outside, no_namespaces),
-            (store::SCENES, store::in_directory, no_store),
+        for (tests, outside, is_ignored) in [
+            (testbed::TESTS, testbed::in_directory as Outside, no_namespaces),
+            (store::TESTS, store::in_directory, no_store),
         ] {
-            for (name, _) in scenes {
+            for (name, _) in tests {
                 add(name, is_ignored, Box::new(move || outside(identity, name)));
             }
         }
-        for &(scenes, ground, outside) in ON_NODES {
-            let is_ignored = match ground {
-                Ground::Disks(DiskKind::Ext4) => no_ext4.is_some() || identity != Identity::Root,
-                Ground::Disks(_) => no_fuse.is_some(),
-                Ground::Usual | Ground::Libfaketime => false,
+        for &(tests, node_environment, outside) in FIXTURE_TESTS {
+            let is_ignored = match node_environment {
+                NodeEnvironment::Disks(DiskKind::Ext4) if !may_be_root => continue,
+                NodeEnvironment::Disks(DiskKind::Ext4) => no_ext4.is_some(),
+                NodeEnvironment::Disks(_) => no_fuse.is_some(),
+                NodeEnvironment::Libfaketime => no_libfaketime,
+                NodeEnvironment::Plain => false,
             };
-            for (name, _) in scenes {
+            for (name, _) in tests {
                 add(name, no_store || is_ignored, Box::new(move || outside(identity, name)));
             }
         }

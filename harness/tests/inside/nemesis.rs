@@ -1,4 +1,4 @@
-//! What tests of faults on real nodes of the reference store share: three nodes, and a nemesis in a process of its own.
+//! The fixture for fault tests: three nodes of the reference store, and a nemesis process.
 
 use std::cell::RefCell;
 use std::io::{BufReader, Read as _};
@@ -30,78 +30,75 @@ pub const BODIES: &[Body] = &[
     ("cpu", |_, arguments| Ok(limit_cpu(place(arguments)?)?)),
 ];
 
-pub const WITHIN: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Setting {
+pub struct NemesisConfig {
     pub testbed: NetnsTestbedConfig,
     pub serve: ServeConfig,
-    /// For [`harness_that_is_killed`]: what it applies, and where it writes what was seen of that.
+    /// For [`harness_that_is_killed`]: the faults to apply, and the file for their reports.
     pub faults: Vec<Fault<Nodes>>,
     pub ready_file: PathBuf,
 }
 
-/// What happens on three nodes of the store. Afterwards the cluster must be whole, and no fault is left.
-pub type Scene = (&'static str, fn(&Stage) -> Result);
+/// A test on three nodes of the store. Afterwards the cluster must recover, with no fault outstanding.
+pub type FixtureTest = (&'static str, fn(&Fixture) -> Result);
 
-/// What the nodes stand on.
+/// How the fixture's nodes are set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ground {
-    Usual,
-    /// The library moves their clocks.
+pub enum NodeEnvironment {
+    Plain,
+    /// Clock faults use libfaketime.
     Libfaketime,
-    /// These can fail.
+    /// The nodes have fault-injecting disks.
     Disks(DiskKind),
 }
 
-/// Three running nodes, and what a nemesis of theirs needs.
-pub struct Stage {
+/// Three running nodes, and the configuration of their nemesis.
+pub struct Fixture {
     pub db: Cluster,
-    pub setting: Setting,
+    pub config: NemesisConfig,
     pub runtime: tokio::runtime::Runtime,
     pub disks: Option<Disks>,
-    /// The user's command `raise` makes it.
+    /// The file that the user command `raise` creates.
     pub flag: PathBuf,
     nemesis: RefCell<Option<Child>>,
 }
 
 pub type NemesisOverSocket = NemesisClient<BufReader<UnixStream>, UnixStream>;
 
-pub fn play(
+pub fn run_with_fixture(
     namespaces: &TestNamespaces,
     arguments: &[String],
-    ground: Ground,
-    scene: fn(&Stage) -> Result,
+    node_environment: NodeEnvironment,
+    test: fn(&Fixture) -> Result,
 ) -> Result {
-    let clock = match (ground, find_libfaketime()) {
-        (Ground::Libfaketime, Ok(library)) => NodeClock::Libfaketime(library),
-        (Ground::Libfaketime, Err(_)) => {
-            eprintln!("skipped: there is no libfaketime here (apt-get install faketime)");
-            return Ok(());
-        }
+    let clock = match (node_environment, find_libfaketime()) {
+        (NodeEnvironment::Libfaketime, Ok(library)) => NodeClock::Libfaketime(library),
+        (NodeEnvironment::Libfaketime, Err(_)) => return Err("libfaketime is not installed".into()),
         _ => NodeClock::File,
     };
-    let program = again_as("disk");
-    let disk = match ground {
-        Ground::Disks(kind) => Some((&program[..], kind)),
+    let program = command_for("disk");
+    let disk = match node_environment {
+        NodeEnvironment::Disks(kind) => Some((&program[..], kind)),
         _ => None,
     };
-    let stage = Stage::set(namespaces, place(arguments)?, clock, disk)?;
-    scene(&stage)?;
-    stage.close()
+    let fixture = Fixture::set(namespaces, place(arguments)?, clock, disk)?;
+    test(&fixture)?;
+    fixture.close()
 }
 
-impl Stage {
+impl Fixture {
     fn set(
         namespaces: &TestNamespaces,
         directory: &Path,
         clock: NodeClock,
         disk: Option<(&[String], DiskKind)>,
-    ) -> Result<Stage> {
+    ) -> Result<Fixture> {
         let (db, testbed, disks) =
             cluster_on(namespaces, &directory.to_string_lossy(), 3, &[], (Some(clock), disk))?;
         let runtime = runtime()?;
-        runtime.block_on(set_up_and_start(&db, WITHIN))?;
+        runtime.block_on(set_up_and_start(&db, TIMEOUT))?;
         let flag = directory.join("flag");
         let line = |words: &[&str]| {
             let words = words.iter().map(|word| (*word).to_owned());
@@ -118,21 +115,26 @@ impl Stage {
             journal: directory.join("journal.jsonl"),
             testbed: serde_json::Value::Null,
             daemons: db.node_names().into_iter().enumerate().map(daemon).collect(),
-            programs: Programs { packets: again_as("packets"), cpu: again_as("cpu"), clock: Vec::new() },
+            programs: Programs {
+                packets: command_for("packets"),
+                cpu: command_for("cpu"),
+                clock: Vec::new(),
+            },
             patience: Patience::default(),
         };
-        let setting = Setting { testbed, serve, faults: Vec::new(), ready_file: directory.join("ready") };
-        Ok(Stage { db, setting, runtime, disks, flag, nemesis: RefCell::default() })
+        let config =
+            NemesisConfig { testbed, serve, faults: Vec::new(), ready_file: directory.join("ready") };
+        Ok(Fixture { db, config, runtime, disks, flag, nemesis: RefCell::default() })
     }
 
-    /// A nemesis that ends when the client is dropped: a process of its own.
+    /// Starts a nemesis process, which exits when the client is dropped.
     pub fn nemesis(&self) -> Result<NemesisOverSocket> {
-        let (process, client) = nemesis(&self.setting)?;
+        let (process, client) = nemesis(&self.config)?;
         self.nemesis.replace(Some(process));
         Ok(client)
     }
 
-    /// It cannot undo anything then.
+    /// Kills the nemesis without letting it undo anything.
     pub fn kill_nemesis(&self) -> Result {
         let mut process = self.nemesis.take().ok_or("no nemesis")?;
         process.kill()?;
@@ -141,20 +143,20 @@ impl Stage {
     }
 
     pub fn host(&self, node: usize) -> Result<Arc<dyn Host>> {
-        Ok(hosts_from(&self.setting.testbed)?.swap_remove(node))
+        Ok(hosts_from(&self.config.testbed)?.swap_remove(node))
     }
 
-    /// How the daemon of a node is started, with its commands.
+    /// Returns a node's daemon spec, including its commands.
     pub fn daemon(&self, node: usize) -> DaemonSpec {
-        self.setting.serve.daemons[&self.db.node_names()[node]].clone()
+        self.config.serve.daemons[&self.db.node_names()[node]].clone()
     }
 
     pub fn recovers(&self) -> Result {
-        Ok(self.runtime.block_on(wait_until_recovered(&self.db, WITHIN))?)
+        Ok(self.runtime.block_on(wait_until_recovered(&self.db, TIMEOUT))?)
     }
 
-    /// Watches until the ends of nodes that were seen are enough, by their statuses. Faults wanted them all: none is a crash.
-    pub fn sees_wanted_ends(&self, what: &str, enough: impl Fn(&[String]) -> bool) -> Result {
+    /// Observes until `enough` accepts the exit statuses so far, and checks that none was a crash.
+    pub fn wait_for_expected_exits(&self, what: &str, enough: impl Fn(&[String]) -> bool) -> Result {
         let (mut statuses, mut crashes) = (Vec::new(), Vec::new());
         eventually(what, || {
             for seen in self.runtime.block_on(self.db.observe()).unwrap_or_default() {
@@ -167,46 +169,47 @@ impl Stage {
             }
             enough(&statuses)
         })?;
-        same("ends that no fault wanted", crashes, Vec::new())
+        same("unexpected exits", crashes, Vec::new())
     }
 
-    /// The number of faults that the journal has as applied.
+    /// Returns the number of outstanding faults in the journal.
     pub fn outstanding(&self) -> Result<usize> {
-        Ok(read_journal(&self.setting.serve.journal)?.outstanding.len())
+        Ok(read_journal(&self.config.serve.journal)?.outstanding.len())
     }
 
-    /// Waits for the nemesis, if there is one, which ends with its client.
+    /// Waits for the nemesis to exit, and checks that the cluster is clean.
     fn close(mut self) -> Result {
         if let Some(mut process) = self.nemesis.take() {
             process.wait()?;
         }
         self.recovers()?;
-        if self.setting.serve.journal.exists() {
+        if self.config.serve.journal.exists() {
             same("outstanding faults", self.outstanding()?, 0)?;
         }
-        self.disks_go()
+        self.unmount_disks()
     }
 
-    /// Undoes what the journal has as applied: so many faults, and once more, then none.
+    /// Heals from the journal twice, and checks that this undoes `faults` faults and then none.
     pub fn heals(&self, faults: usize) -> Result {
         for expected in [faults, 0] {
-            let hosts = hosts_from(&self.setting.testbed)?;
-            let healed = heal(hosts, &self.setting.serve.journal, Patience::default())?;
+            let hosts = hosts_from(&self.config.testbed)?;
+            let healed = heal(hosts, &self.config.serve.journal, Patience::default())?;
             same("faults undone", healed.len(), expected)?;
         }
         Ok(())
     }
 
-    /// Another harness has its nemesis apply these faults. `check` sees their reports. Then that harness is killed, and its nemesis undoes them.
+    /// Applies `faults` from a separate harness process, and passes their reports to `check`. Then kills that harness,
+    /// and waits for its nemesis to undo them.
     pub fn kill_harness_after(
         &self,
         faults: Vec<Fault<Nodes>>,
         check: impl FnOnce(&[FaultReport]) -> Result,
     ) -> Result {
-        let setting = Setting { faults, ..self.setting.clone() };
-        let mut harness = start("harness_that_is_killed", &setting, Stdio::piped())?;
-        eventually("the faults are applied", || setting.ready_file.exists())?;
-        let reports: Vec<FaultReport> = serde_json::from_slice(&std::fs::read(&setting.ready_file)?)?;
+        let config = NemesisConfig { faults, ..self.config.clone() };
+        let mut harness = start("harness_that_is_killed", &config, Stdio::piped())?;
+        eventually("the faults are applied", || config.ready_file.exists())?;
+        let reports: Vec<FaultReport> = serde_json::from_slice(&std::fs::read(&config.ready_file)?)?;
         check(&reports)?;
         harness.kill()?;
         harness.wait()?;
@@ -219,41 +222,41 @@ pub fn effects(report: &FaultReport) -> Vec<&Effect> {
     report.evidence.details.iter().map(|seen| &seen.effect).collect()
 }
 
-/// How this program is started to do something else.
-fn again_as(scenario: &str) -> Vec<String> {
+/// Returns the command that re-executes this program as `scenario`.
+fn command_for(scenario: &str) -> Vec<String> {
     vec![format!("/proc/{}/exe", std::process::id()), FLAG.to_owned(), scenario.to_owned()]
 }
 
-fn nemesis(setting: &Setting) -> Result<(Child, NemesisOverSocket)> {
+fn nemesis(config: &NemesisConfig) -> Result<(Child, NemesisOverSocket)> {
     let (ours, theirs) = UnixStream::pair()?;
-    let child = start("nemesis", setting, Stdio::from(OwnedFd::from(theirs)))?;
+    let child = start("nemesis", config, Stdio::from(OwnedFd::from(theirs)))?;
     Ok((child, NemesisClient::new(BufReader::new(ours.try_clone()?), ours)))
 }
 
-fn start(scenario: &str, setting: &Setting, stdin: Stdio) -> Result<Child> {
-    let setting = serde_json::to_string(setting)?;
+fn start(scenario: &str, config: &NemesisConfig, stdin: Stdio) -> Result<Child> {
+    let config = serde_json::to_string(config)?;
     let mut command = Command::new("/proc/self/exe");
-    Ok(command.args([FLAG, scenario, &setting]).stdin(stdin).spawn()?)
+    Ok(command.args([FLAG, scenario, &config]).stdin(stdin).spawn()?)
 }
 
 fn harness_that_is_killed(_: &TestNamespaces, arguments: &[String]) -> Result {
-    let setting: Setting = serde_json::from_str(arguments.first().ok_or("no setting")?)?;
-    let (_process, mut client) = nemesis(&setting)?;
-    let applied = (0..).zip(setting.faults).map(|(id, fault)| client.apply(id, fault));
+    let config: NemesisConfig = serde_json::from_str(arguments.first().ok_or("no setting")?)?;
+    let (_process, mut client) = nemesis(&config)?;
+    let applied = (0..).zip(config.faults).map(|(id, fault)| client.apply(id, fault));
     let reports = applied.collect::<Result<Vec<FaultReport>, _>>()?;
-    let draft = setting.ready_file.with_extension("draft");
+    let draft = config.ready_file.with_extension("draft");
     std::fs::write(&draft, serde_json::to_vec(&reports)?)?;
-    std::fs::rename(draft, &setting.ready_file)?;
+    std::fs::rename(draft, &config.ready_file)?;
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
     Err("it was not killed".into())
 }
 
 fn serve_faults(_: &TestNamespaces, arguments: &[String]) -> Result {
-    let setting: Setting = serde_json::from_str(arguments.first().ok_or("no setting")?)?;
+    let config: NemesisConfig = serde_json::from_str(arguments.first().ok_or("no setting")?)?;
     outlive_the_terminal()?;
     let socket = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
-    let hosts = hosts_from(&setting.testbed)?;
-    serve(setting.serve, hosts, socket.try_clone()?, socket)?;
+    let hosts = hosts_from(&config.testbed)?;
+    serve(config.serve, hosts, socket.try_clone()?, socket)?;
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Real nodes that run short of what the machine gives them. What they still do is asked as clients ask.
+//! Resource faults on real nodes, verified from a client's point of view.
 
 use std::collections::BTreeMap;
 use std::net::TcpStream;
@@ -7,15 +7,12 @@ use std::time::Duration;
 
 use labrys_nemesis::{Effect, Fault, NodeCommandName, Nodes, ProcessIdentity, ProcessState, ResourceFault};
 
-use super::nemesis::{Scene, Stage};
+use super::nemesis::{Fixture, FixtureTest};
 use super::scenario::{Result, eventually, same};
 
-pub const SCENES: &[Scene] = &[
-    ("a_node_without_descriptors_takes_no_new_connection_until_it_has_some_again", no_descriptors),
-    (
-        "nodes_have_what_they_were_short_of_and_orders_are_taken_back_after_the_harness_was_killed",
-        short_orphans,
-    ),
+pub const TESTS: &[FixtureTest] = &[
+    ("a_descriptor_limit_blocks_new_connections_until_undone", no_descriptors),
+    ("limits_and_commands_are_undone_after_the_harness_was_killed", limits_after_harness_kill),
     ("a_node_that_ran_out_of_memory_has_not_crashed_and_is_restarted", no_memory),
 ];
 
@@ -23,41 +20,41 @@ fn of_n2(fault: ResourceFault) -> Fault<Nodes> {
     Fault::Resource { target: vec!["n2".to_owned()], fault }
 }
 
-impl Stage {
+impl Fixture {
     /// Whether `n2` answers on a new connection.
     fn answers(&self) -> bool {
         self.status_within(1, Duration::from_millis(500)).is_ok()
     }
 }
 
-fn no_descriptors(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
-    same("it answers", stage.answers(), true)?;
+fn no_descriptors(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
+    same("it answers", fixture.answers(), true)?;
     let report = client.apply(0, of_n2(ResourceFault::Descriptors))?;
     same("it took effect", report.evidence.took_effect, true)?;
     let limits = report.evidence.details.iter().find_map(|seen| match seen.effect {
         Effect::DescriptorsLimited { limit, usual, .. } => Some((limit, usual)),
         _ => None,
     });
-    let (limit, usual) = limits.ok_or("nobody read its limits")?;
+    let (limit, usual) = limits.ok_or("no evidence of the limit")?;
     same("it may have fewer open", limit < usual, true)?;
-    // Descriptors below the highest that were free are used up by connections that say nothing.
-    let address = stage.db.client_address(1);
+    // Idle connections use up the free descriptors below the limit.
+    let address = fixture.db.client_address(1);
     let mut silent = Vec::new();
     for _ in 0..=limit {
         silent.extend(TcpStream::connect(&address).ok());
     }
-    eventually("it answers nobody any more", || !stage.answers())?;
+    eventually("it stops answering", || !fixture.answers())?;
     client.apply(1, of_n2(ResourceFault::Descriptors))?;
     client.undo(0)?;
-    same("the other fault holds it", stage.answers(), false)?;
+    same("the other fault holds it", fixture.answers(), false)?;
     client.undo(1)?;
-    eventually("it answers again", || stage.answers())?;
+    eventually("it answers again", || fixture.answers())?;
     drop(silent);
     Ok(())
 }
 
-/// The control groups that were made for a process; other tests have theirs at the same time.
+/// Returns the cgroups created for `process`. Other tests create theirs concurrently.
 fn groups_below(directory: &Path, process: ProcessIdentity) -> Vec<String> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
@@ -70,8 +67,8 @@ fn groups_below(directory: &Path, process: ProcessIdentity) -> Vec<String> {
     found
 }
 
-fn short_orphans(stage: &Stage) -> Result {
-    let host = stage.host(1)?;
+fn limits_after_harness_kill(fixture: &Fixture) -> Result {
+    let host = fixture.host(1)?;
     let process = host.daemon()?.ok_or("no daemon")?;
     let limits = || std::fs::read_to_string(format!("/proc/{}/limits", process.pid));
     let groups = || std::fs::read_to_string(format!("/proc/{}/cgroup", process.pid));
@@ -84,39 +81,39 @@ fn short_orphans(stage: &Stage) -> Result {
         of_n2(ResourceFault::MemoryMarginKib(1 << 20)),
         Fault::Application { target: vec!["n1".to_owned()], command },
     ];
-    stage.kill_harness_after(faults, |_| {
-        same("n1 was given a command", stage.flag.exists(), true)?;
+    fixture.kill_harness_after(faults, |_| {
+        same("n1 was given a command", fixture.flag.exists(), true)?;
         same("it is limited", limits()? != before.0, true)
     })?;
     same("limits and control groups", (limits()?, groups()?), before)?;
     same("control groups", groups_below(Path::new("/sys/fs/cgroup"), process), Vec::new())?;
     same("it runs", host.process_state(process)?, ProcessState::Running)?;
-    same("the order was taken back", stage.flag.exists(), false)?;
-    let left: BTreeMap<String, u64> = std::fs::read_dir(&stage.setting.testbed.nodes[1].directory)?
+    same("the flag exists after the undo", fixture.flag.exists(), false)?;
+    let left: BTreeMap<String, u64> = std::fs::read_dir(&fixture.config.testbed.nodes[1].directory)?
         .flatten()
         .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len())))
         .filter(|(name, _)| name.starts_with("processor-") && !name.ends_with(".log"))
         .collect();
-    same("orders", left, BTreeMap::new())
+    same("leftover command files", left, BTreeMap::new())
 }
 
-fn no_memory(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
-    let host = stage.host(1)?;
+fn no_memory(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
+    let host = fixture.host(1)?;
     let daemon = host.daemon()?.ok_or("no daemon")?;
     let report = client.apply(0, of_n2(ResourceFault::MemoryMarginKib(64)))?;
     same(&format!("it is limited: {report:?}"), report.failures.len(), 0)?;
     // Connections take memory.
-    let address = stage.db.client_address(1);
+    let address = fixture.db.client_address(1);
     let mut connections = Vec::new();
-    eventually("n2 has ended of it", || {
+    eventually("n2 runs out of memory", || {
         connections.extend((0..50).filter_map(|_| TcpStream::connect(&address).ok()));
-        let _ = stage.answers();
+        let _ = fixture.answers();
         host.process_state(daemon).is_ok_and(|state| state == ProcessState::Gone)
     })?;
     drop(connections);
     let report = client.undo(0)?;
     same("it took effect", report.evidence.took_effect, true)?;
     same("control groups", groups_below(Path::new("/sys/fs/cgroup"), daemon), Vec::new())?;
-    stage.sees_wanted_ends("its end is noticed", |ends| !ends.is_empty())
+    fixture.wait_for_expected_exits("its exit is observed", |ends| !ends.is_empty())
 }

@@ -1,4 +1,4 @@
-//! Starting this program again as a scenario, as root or as an ordinary user.
+//! Re-executes this program as a scenario, as root or as an ordinary user.
 
 use std::error::Error;
 use std::fmt;
@@ -14,20 +14,20 @@ use labrys_testbed::supervisor::{Entered, TestNamespaces, enter};
 use nix::sys::signal::{SigHandler, Signal, kill, signal};
 use nix::unistd::{Pid, geteuid};
 
-use super::nemesis::play;
+use super::nemesis::run_with_fixture;
 
 /// The first argument of a scenario.
 pub const FLAG: &str = "--scenario";
 
-/// A failure of a trial: whatever went wrong, in words.
+/// The result of a test.
 pub type Result<T = (), E = Box<dyn Error + Send + Sync>> = std::result::Result<T, E>;
 
-/// Nothing here takes a tenth of this.
+/// Nothing here normally takes a tenth of this.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
 const NOBODY: u32 = 65_534;
 
-/// Who starts a scenario.
+/// The user that runs a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Identity {
     Root,
@@ -43,7 +43,7 @@ impl fmt::Display for Identity {
     }
 }
 
-/// Who this process can be.
+/// Returns the identities that this process can assume.
 pub fn identities() -> Vec<Identity> {
     if geteuid().is_root() {
         vec![Identity::Root, Identity::OrdinaryUser]
@@ -52,16 +52,16 @@ pub fn identities() -> Vec<Identity> {
     }
 }
 
-/// Why `identity` cannot enter the isolation on this machine, if the machine forbids it.
-pub fn refusal(identity: Identity) -> Option<String> {
+/// Returns why `identity` cannot create namespaces on this machine, if it cannot.
+pub fn skip_reason(identity: Identity) -> Option<String> {
     match Scenario::new(identity, "exit", &["0"]).run() {
         Ok(finished) if finished.stderr.contains("cannot create namespaces") => Some(finished.stderr),
-        // Everything else is for the trials to find.
+        // Leave any other failure for the tests to report.
         _ => None,
     }
 }
 
-/// The life of a scenario's processes: outside it is the supervisor, inside the scenario's body.
+/// A scenario's entry point: acts as the supervisor outside the namespaces, and runs the body inside.
 pub fn main(arguments: &[String]) -> ExitCode {
     match enter(None) {
         Ok(Entered::Inside(namespaces)) => inside(&namespaces, arguments),
@@ -81,13 +81,15 @@ pub fn main(arguments: &[String]) -> ExitCode {
 fn inside(namespaces: &TestNamespaces, arguments: &[String]) -> ExitCode {
     let (name, arguments) = arguments.split_first().expect("a scenario has a name");
     let body = super::BODIES.iter().copied().flatten().find(|(candidate, _)| candidate == name);
-    let scene = super::ON_NODES.iter().find_map(|(scenes, ground, _)| {
-        let (_, scene) = scenes.iter().find(|(candidate, _)| candidate == name)?;
-        Some((*ground, *scene))
+    let test = super::FIXTURE_TESTS.iter().find_map(|(tests, node_environment, _)| {
+        let (_, test) = tests.iter().find(|(candidate, _)| candidate == name)?;
+        Some((*node_environment, *test))
     });
-    let done = match (body, scene) {
+    let done = match (body, test) {
         (Some((_, body)), _) => body(namespaces, arguments),
-        (None, Some((ground, scene))) => play(namespaces, arguments, ground, scene),
+        (None, Some((node_environment, test))) => {
+            run_with_fixture(namespaces, arguments, node_environment, test)
+        }
         (None, None) => Err("there is no such scenario".into()),
     };
     match done {
@@ -99,16 +101,16 @@ fn inside(namespaces: &TestNamespaces, arguments: &[String]) -> ExitCode {
     }
 }
 
-/// What happens inside; an error is exit code 1.
+/// The code that runs inside the namespaces. An error becomes exit code 1.
 pub type Body = (&'static str, fn(&TestNamespaces, &[String]) -> Result);
 
-/// The signals by which a user ends a program. Whoever runs the tests may have them ignored, as a shell without job control does
-/// in the background; the scenarios begin with none ignored.
-const FROM_USERS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM];
+/// Termination signals, which scenarios reset to their defaults. The test runner may have inherited them as ignored,
+/// e.g. as a background job of a shell without job control.
+const TERMINATION_SIGNALS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM];
 
 pub struct Scenario {
     command: Command,
-    // Holds the program open until it is started: an ordinary user may not reach its path.
+    // Executed through this descriptor, because an ordinary user may not be able to reach its path.
     _program: File,
 }
 
@@ -125,18 +127,18 @@ impl Scenario {
         let mut command = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
         command.arg0("scenario").arg(FLAG).arg(name).args(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // A group of its own, as a shell with job control gives to a job.
+        // A separate process group, as for a shell job.
         command.current_dir("/").process_group(0);
         if identity == Identity::OrdinaryUser && geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
         }
-        Scenario { command, _program: program }.with_handler(SigHandler::SigDfl, &FROM_USERS)
+        Scenario { command, _program: program }.with_handler(SigHandler::SigDfl, &TERMINATION_SIGNALS)
     }
 
-    /// What is ignored, or is not, stays so in the programs that are executed.
+    /// Sets the disposition of `signals`, which survives exec.
     #[allow(unsafe_code, reason = "pre_exec has no safe form")]
     fn with_handler(mut self, handler: SigHandler, signals: &'static [Signal]) -> Scenario {
-        // SAFETY: system calls that may be made between fork and exec; neither SIG_DFL nor SIG_IGN runs any code.
+        // SAFETY: `signal` is async-signal-safe, and neither SIG_DFL nor SIG_IGN installs a handler.
         unsafe {
             self.command.pre_exec(move || {
                 for &number in signals {
@@ -153,7 +155,7 @@ impl Scenario {
         self
     }
 
-    /// As `nohup` does.
+    /// Ignores SIGHUP, like `nohup`.
     pub fn ignoring_hangup(self) -> Scenario {
         self.with_handler(SigHandler::SigIgn, &[Signal::SIGHUP])
     }
@@ -162,7 +164,7 @@ impl Scenario {
         self.start()?.finish()
     }
 
-    /// Runs it and fails unless it ends with 0. Returns what it printed.
+    /// Runs the scenario and returns its output. Fails unless it exits with 0.
     pub fn succeed(self) -> Result<String> {
         let finished = self.run()?;
         if finished.code == Some(0) { Ok(finished.stdout) } else { Err(format!("{finished:#?}").into()) }
@@ -174,7 +176,7 @@ impl Scenario {
     }
 }
 
-/// A scenario at work; killed when dropped.
+/// A running scenario. It is killed on drop.
 pub struct Running {
     child: Child,
     lines: BufReader<std::process::ChildStdout>,
@@ -190,7 +192,7 @@ impl Running {
         self.child.id().cast_signed()
     }
 
-    /// The next line that it prints.
+    /// Reads the next line of output.
     pub fn line(&mut self) -> Result<String> {
         let mut line = String::new();
         let length = self.lines.read_line(&mut line)?;
@@ -198,7 +200,7 @@ impl Running {
             let mut stderr = String::new();
             let pipe = self.child.stderr.take();
             pipe.map(|mut pipe| pipe.read_to_string(&mut stderr));
-            return Err(format!("it ended without a further line: {stderr}").into());
+            return Err(format!("unexpected end of output: {stderr}").into());
         }
         Ok(line.trim().to_owned())
     }
@@ -210,7 +212,7 @@ impl Running {
     pub fn finish(mut self) -> Result<Finished> {
         let mut stdout = String::new();
         let mut stderr = String::new();
-        // Nothing here prints more than a pipe holds.
+        // Sequential reads cannot deadlock, because the output fits in a pipe.
         self.lines.read_to_string(&mut stdout)?;
         if let Some(mut pipe) = self.child.stderr.take() {
             pipe.read_to_string(&mut stderr)?;
@@ -227,7 +229,7 @@ impl Drop for Running {
     }
 }
 
-/// Asks until the answer is yes, and gives up loudly.
+/// Polls `condition` until it holds. Fails after [`DEADLINE`].
 pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) -> Result {
     let deadline = Instant::now() + DEADLINE;
     while !condition() {
@@ -239,7 +241,7 @@ pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) -> Result {
     Ok(())
 }
 
-/// Fails with both sides if they differ.
+/// Like `assert_eq!`, but returns an error.
 pub fn same<T: PartialEq + fmt::Debug>(what: &str, found: T, wanted: T) -> Result {
     match found == wanted {
         true => Ok(()),
@@ -253,7 +255,7 @@ pub fn contains(text: impl fmt::Display, part: &str) -> Result {
     if text.contains(part) { Ok(()) } else { Err(format!("no {part:?} in {text:?}").into()) }
 }
 
-/// A directory in which everybody may write.
+/// Creates a world-writable temporary directory.
 pub fn open_directory() -> Result<tempfile::TempDir> {
     let directory = tempfile::tempdir()?;
     let everybody = std::fs::Permissions::from_mode(0o777);

@@ -1,5 +1,5 @@
-//! Kinds of several faults, carried out step by step on real nodes in the order of their plan: after each step it is looked, at traffic and
-//! at clocks, who is hit. When the steps come is for the tests of the plan; here nothing depends on time.
+//! Multi-step fault kinds on real nodes. The steps run in plan order, and after each one the tests probe links and
+//! clocks to see which nodes are affected. Timing is covered by the planner's tests.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -10,19 +10,19 @@ use labrys_nemesis::{PlanConfig, Scheduled, Target, View, plan, resolve};
 use labrys_seed::Seed;
 use labrys_testbed::LocalHost;
 
-use super::nemesis::{NemesisOverSocket, Scene, Stage};
+use super::nemesis::{Fixture, FixtureTest, NemesisOverSocket};
 use super::scenario::{Result, eventually, same};
 use super::testbed::local_host;
 
-pub const SCENES: &[Scene] = &[
-    ("a_swizzle_cuts_nodes_off_one_by_one_and_lets_them_back_one_by_one", swizzle),
-    ("a_flapping_partition_keeps_the_same_nodes_apart_again_and_again", flapping),
+pub const TESTS: &[FixtureTest] = &[
+    ("a_swizzle_isolates_and_reconnects_nodes_one_by_one", swizzle),
+    ("a_flapping_partition_repeatedly_separates_the_same_nodes", flapping),
     ("a_strobe_speeds_the_same_clocks_up_and_slows_them_down_in_turn", strobe),
 ];
 
 const NODES: usize = 3;
 
-/// The first faults of a kind, as a seed plans them: those of one window at most.
+/// Returns the first faults that `seed` plans for a kind, from at most one window.
 fn planned(kind: &str, seed: u64) -> Result<Vec<Scheduled>> {
     let config = PlanConfig::new(vec![kind.parse()?], 8_000, 60_000, NODES);
     let faults = plan(Seed(seed), &config).faults;
@@ -30,22 +30,22 @@ fn planned(kind: &str, seed: u64) -> Result<Vec<Scheduled>> {
     Ok(faults.into_iter().filter(|fault| fault.at_ms < first.at_ms + 3_000).take(6).collect())
 }
 
-/// The positions of the nodes that a fault is aimed at.
+/// Returns the indices of a fault's target nodes.
 fn targets(fault: &Scheduled) -> Result<BTreeSet<usize>> {
     match fault.fault.target() {
         Some(Target::Numbers(numbers)) => Ok(numbers.iter().map(|number| number - 1).collect()),
-        other => Err(format!("not aimed at numbers: {other:?}").into()),
+        other => Err(format!("the target is not a list of node numbers: {other:?}").into()),
     }
 }
 
-/// Applies and undoes the faults in the order of their times; after each step the active ones are looked at.
-fn carry_out(
-    stage: &Stage,
+/// Applies and undoes the faults in time order, and calls `check` with the active ones after each step.
+fn execute(
+    fixture: &Fixture,
     client: &mut NemesisOverSocket,
     faults: &[Scheduled],
     mut check: impl FnMut(&[&Scheduled]) -> Result,
 ) -> Result {
-    let nodes = stage.db.node_names();
+    let nodes = fixture.db.node_names();
     let view = View { nodes, ..View::default() };
     let mut steps: Vec<(u64, bool, &Scheduled)> = Vec::new();
     for fault in faults {
@@ -68,15 +68,15 @@ fn carry_out(
     same("faults are left", active.len(), 0)
 }
 
-/// Whether each node reaches each other one, by opening a connection to its store.
-fn links_that_are_cut(stage: &Stage) -> Result<BTreeSet<(usize, usize)>> {
-    let nodes = stage.setting.testbed.nodes.iter();
+/// Returns the links over which a connection to the store times out.
+fn links_that_are_cut(fixture: &Fixture) -> Result<BTreeSet<(usize, usize)>> {
+    let nodes = fixture.config.testbed.nodes.iter();
     let hosts: Vec<LocalHost> = nodes.map(local_host).collect::<Result<_>>()?;
     let mut cut = BTreeSet::new();
     for (from, host) in hosts.iter().enumerate() {
         for to in (0..NODES).filter(|to| *to != from) {
-            let address: SocketAddr = stage.db.client_address(to).parse()?;
-            // Over a link that is not cut a connection is made at the first attempt, or, on a slow machine, at one after it.
+            let address: SocketAddr = fixture.db.client_address(to).parse()?;
+            // On a slow machine, even an intact link may need a second attempt.
             let mut tries = [100, 400].into_iter();
             let is_cut = loop {
                 let Some(patience_ms) = tries.next() else { break true };
@@ -100,12 +100,12 @@ fn all_links() -> impl Iterator<Item = (usize, usize)> {
     (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to))).filter(|(from, to)| from != to)
 }
 
-fn swizzle(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
-    // Of which two nodes are cut off at least.
+fn swizzle(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
+    // This seed isolates at least two nodes.
     let faults = planned("partition-swizzle", 1)?;
     let mut shut_off = Vec::new();
-    carry_out(stage, &mut client, &faults, |active| {
+    execute(fixture, &mut client, &faults, |active| {
         let mut alone = BTreeSet::new();
         for fault in active {
             let nodes = targets(fault)?;
@@ -113,7 +113,7 @@ fn swizzle(stage: &Stage) -> Result {
             alone.extend(nodes);
         }
         let expected = all_links().filter(|(from, to)| alone.contains(from) || alone.contains(to)).collect();
-        same("links that are cut", links_that_are_cut(stage)?, expected)?;
+        same("links that are cut", links_that_are_cut(fixture)?, expected)?;
         shut_off.push(alone.len());
         Ok(())
     })?;
@@ -122,30 +122,30 @@ fn swizzle(stage: &Stage) -> Result {
     same("two nodes at least", faults.len() >= 2, true)
 }
 
-fn flapping(stage: &Stage) -> Result {
-    let mut client = stage.nemesis()?;
+fn flapping(fixture: &Fixture) -> Result {
+    let mut client = fixture.nemesis()?;
     let mut faults = planned("partition-flapping", 2)?;
     faults.truncate(3);
     let apart = targets(&faults[0])?;
     let mut seen = Vec::new();
-    carry_out(stage, &mut client, &faults, |active| {
+    execute(fixture, &mut client, &faults, |active| {
         let is_cut = |(from, to): &(usize, usize)| apart.contains(from) != apart.contains(to);
         let expected = all_links().filter(|link| !active.is_empty() && is_cut(link)).collect();
-        same("links that are cut", links_that_are_cut(stage)?, expected)?;
+        same("links that are cut", links_that_are_cut(fixture)?, expected)?;
         seen.push(active.len());
         Ok(())
     })?;
     same("again and again", seen, vec![1, 0, 1, 0, 1, 0])
 }
 
-/// A reading of a node's clock, with moments between which it was taken.
+/// A reading of a node's clock, and the interval in which it was taken.
 struct Reading {
     after: Instant,
     before: Instant,
     clock_ms: u64,
 }
 
-impl Stage {
+impl Fixture {
     fn clock_of(&self, node: usize) -> Result<Reading> {
         let after = Instant::now();
         let clock_ms = self.status_of(node)?.uptime_ms;
@@ -153,7 +153,7 @@ impl Stage {
     }
 }
 
-/// How many milliseconds a clock has certainly gained between two readings, and how many it has certainly lost.
+/// Returns lower bounds on the milliseconds that a clock gained and lost between two readings.
 fn gained_and_lost_ms(first: &Reading, second: &Reading) -> (i64, i64) {
     let milliseconds = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     let passed_ms = second.clock_ms.cast_signed() - first.clock_ms.cast_signed();
@@ -163,11 +163,11 @@ fn gained_and_lost_ms(first: &Reading, second: &Reading) -> (i64, i64) {
     (passed_ms - 1 - most_ms, least_ms - passed_ms - 1)
 }
 
-fn strobe(stage: &Stage) -> Result {
-    /// More than rounding.
+fn strobe(fixture: &Fixture) -> Result {
+    /// Exceeds any rounding error.
     const CERTAIN_MS: i64 = 5;
-    let mut client = stage.nemesis()?;
-    // Of which not all nodes are hit.
+    let mut client = fixture.nemesis()?;
+    // Find a plan that spares at least one node.
     let (faults, wrong) = (0..20)
         .map(|seed| -> Result<_> {
             let faults = planned("clock-strobe", seed)?;
@@ -177,15 +177,15 @@ fn strobe(stage: &Stage) -> Result {
         .find(|planned| planned.as_ref().map_or(true, |(_, wrong)| wrong.len() < NODES))
         .ok_or("all strobes hit all nodes")??;
     let mut gains = Vec::new();
-    carry_out(stage, &mut client, &faults[..4], |active| {
+    execute(fixture, &mut client, &faults[..4], |active| {
         if active.is_empty() {
             return Ok(());
         }
         for node in 0..NODES {
-            let first = stage.clock_of(node)?;
+            let first = fixture.clock_of(node)?;
             let mut drift = (0, 0);
             let check = |drift: &mut (i64, i64)| {
-                *drift = stage.clock_of(node).map_or((0, 0), |second| gained_and_lost_ms(&first, &second));
+                *drift = fixture.clock_of(node).map_or((0, 0), |second| gained_and_lost_ms(&first, &second));
                 drift.0.max(drift.1) > CERTAIN_MS
             };
             if wrong.contains(&node) {

@@ -17,11 +17,11 @@ use labrys_testbed::{NetnsTestbed, NetnsTestbedConfig, OBSERVER_ADDRESS};
 
 use super::scenario::{Body, Identity, Result, Scenario, contains, eventually, open_directory, same};
 
-pub const SCENES: &[Body] = &[
+pub const TESTS: &[Body] = &[
     ("the_store_comes_up_loses_its_leader_and_recovers", |namespaces, arguments| {
         run(namespaces, arguments, leader_lost)
     }),
-    ("a_paused_node_is_missed_until_it_goes_on", |namespaces, arguments| {
+    ("a_paused_node_is_not_ready_until_it_resumes", |namespaces, arguments| {
         run(namespaces, arguments, paused_node)
     }),
     ("a_node_that_exits_at_its_start_is_reported_with_the_reason", |namespaces, arguments| {
@@ -31,15 +31,15 @@ pub const SCENES: &[Body] = &[
     ("a_defect_is_switched_on_in_every_node", with_defect),
 ];
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reference store.
 fn system() -> Result<System> {
     Ok(labrys_systems::find("labrys-store")?)
 }
 
-/// Why these cases cannot be run.
-pub fn refusal() -> Option<String> {
+/// Returns why the store cannot be run, if it cannot.
+pub fn skip_reason() -> Option<String> {
     system().and_then(|system| Ok(find_program(&system)?)).err().map(|error| error.to_string())
 }
 
@@ -63,7 +63,7 @@ fn cluster(
     cluster_on(namespaces, directory, count, defects, (None, None)).map(|(db, ..)| db)
 }
 
-/// Nodes of the store, with disks that can fail if it is said how their processes are started.
+/// Builds a cluster of the store. If `disk` gives a program and a kind, the nodes get fault-injecting disks.
 pub fn cluster_on(
     namespaces: &TestNamespaces,
     directory: &str,
@@ -92,7 +92,7 @@ pub fn runtime() -> Result<tokio::runtime::Runtime> {
     Ok(tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?)
 }
 
-/// A cluster of three, and what is done with it.
+/// Runs `body` with a cluster of three nodes.
 fn run<Done: Future<Output = Result>>(
     namespaces: &TestNamespaces,
     arguments: &[String],
@@ -102,7 +102,7 @@ fn run<Done: Future<Output = Result>>(
     runtime()?.block_on(body(db))
 }
 
-/// Observes until `enough` is seen.
+/// Collects observations until `enough` accepts them.
 async fn observe_until(
     db: &Cluster,
     seen: &mut Vec<Observation>,
@@ -116,7 +116,7 @@ async fn observe_until(
         }
         Ok(())
     };
-    tokio::time::timeout(WITHIN, observed).await.map_err(|_| format!("never seen: {what}"))?
+    tokio::time::timeout(TIMEOUT, observed).await.map_err(|_| format!("never seen: {what}"))?
 }
 
 fn position(db: &Cluster, name: &str) -> Result<usize> {
@@ -131,7 +131,7 @@ async fn the_leader(db: &Cluster) -> Result<usize> {
 }
 
 async fn leader_lost(db: Arc<Cluster>) -> Result {
-    set_up_and_start(&db, WITHIN).await?;
+    set_up_and_start(&db, TIMEOUT).await?;
     let mut seen = Vec::new();
     observe_until(&db, &mut seen, "a leader and a digest of each node", |seen| {
         let digests = seen.iter().filter(|one| matches!(one, Observation::Digest { .. })).count();
@@ -159,7 +159,7 @@ async fn leader_lost(db: Arc<Cluster>) -> Result {
     })
     .await?;
     db.start(first).await?;
-    wait_until_recovered(&db, WITHIN).await?;
+    wait_until_recovered(&db, TIMEOUT).await?;
 
     seen.extend(db.final_observations().await?);
     let mut terms: Vec<u64> = seen
@@ -179,10 +179,10 @@ async fn leader_lost(db: Arc<Cluster>) -> Result {
     }
     seen.extend(db.closing_observations().await?);
     let orderly = |one: &&Observation| matches!(one, Observation::Exit { status, expected: true, .. } if status == "exit code 0");
-    same("orderly ends, each told once", seen.iter().filter(orderly).count(), 3)
+    same("graceful exits, each reported once", seen.iter().filter(orderly).count(), 3)
 }
 
-/// The last digests are of all nodes at one index, and equal.
+/// Checks that all nodes have the same digest at the last index.
 fn same_digests(seen: &[Observation]) -> Result {
     let digests: Vec<(u64, &String, &String)> = seen
         .iter()
@@ -198,7 +198,7 @@ fn same_digests(seen: &[Observation]) -> Result {
 }
 
 async fn paused_node(db: Arc<Cluster>) -> Result {
-    set_up_and_start(&db, WITHIN).await?;
+    set_up_and_start(&db, TIMEOUT).await?;
     let follower = (the_leader(&db).await? + 1) % 3;
     db.pause(follower).await?;
     let Err(missing) = db.readiness().await? else {
@@ -206,8 +206,8 @@ async fn paused_node(db: Arc<Cluster>) -> Result {
     };
     contains(&missing, &db.client_address(follower))?;
     db.resume(follower).await?;
-    wait_until_recovered(&db, WITHIN).await?;
-    // A suspended process is ended as well.
+    wait_until_recovered(&db, TIMEOUT).await?;
+    // Teardown also stops a paused process.
     db.pause(follower).await?;
     db.tear_down(follower).await?;
     let late = wait_until_ready(&db, Duration::from_millis(50)).await.expect_err("one of three is gone");
@@ -218,11 +218,11 @@ async fn paused_node(db: Arc<Cluster>) -> Result {
 async fn exits_at_start(db: Arc<Cluster>) -> Result {
     let data = db.daemon_spec(1).directory.join("data");
     std::fs::write(&data, "not a directory")?;
-    let error = set_up_and_start(&db, WITHIN).await.expect_err("n2 has no data directory");
+    let error = set_up_and_start(&db, TIMEOUT).await.expect_err("n2 has no data directory");
     for part in ["n2 exited unexpectedly (exit code 4", "\"fatal\"", &data.to_string_lossy()] {
         contains(&error, part)?;
     }
-    // What was found out is in the history, too.
+    // The exit is also recorded as an observation.
     let mut seen = Vec::new();
     observe_until(&db, &mut seen, "the unexpected end", |seen| {
         seen.iter().any(|one| {
@@ -239,16 +239,16 @@ fn disk_too_small(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     std::fs::create_dir_all(&data)?;
     let flags = nix::mount::MsFlags::empty();
     nix::mount::mount(Some("tmpfs"), &data, Some("tmpfs"), flags, Some("size=4k,nr_inodes=64"))?;
-    // Until not a byte more fits.
+    // Fill the disk completely.
     std::fs::write(data.join("ballast"), vec![0_u8; 1 << 16]).expect_err("4 KiB");
-    let error = runtime()?.block_on(set_up_and_start(&db, WITHIN)).expect_err("no room");
+    let error = runtime()?.block_on(set_up_and_start(&db, TIMEOUT)).expect_err("no room");
     contains(&error, "exited unexpectedly (exit code 6")?;
     contains(&error, "No space left on device")
 }
 
 fn with_defect(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let db = cluster(namespaces, arguments, 1, &["follower-read"])?;
-    runtime()?.block_on(set_up_and_start(&db, WITHIN))?;
+    runtime()?.block_on(set_up_and_start(&db, TIMEOUT))?;
     let log = &db.daemon_spec(0).log_file;
     eventually("the log says so", || {
         std::fs::read_to_string(log).is_ok_and(|log| log.contains("\"defects\":\"follower-read\""))

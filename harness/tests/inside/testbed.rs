@@ -15,8 +15,8 @@ use labrys_testbed::{
 
 use super::scenario::{Body, FLAG, Identity, Result, Scenario, contains, eventually, open_directory, same};
 
-pub const SCENES: &[Body] = &[
-    ("five_nodes_hear_each_other", five_nodes),
+pub const TESTS: &[Body] = &[
+    ("five_nodes_reach_each_other", five_nodes),
     ("a_rule_in_a_node_cuts_one_direction_of_one_link", cut),
     ("a_daemon_is_started_stopped_continued_and_killed", daemon),
     ("an_unexpected_exit_is_distinguished_from_a_kill", unexpected_end),
@@ -25,9 +25,10 @@ pub const SCENES: &[Body] = &[
     ("another_process_has_the_same_hosts", share),
     ("a_full_disk_is_named_and_leaves_no_daemon", full_disk),
     ("a_number_of_nodes_that_does_not_fit_is_refused", node_count),
-    ("a_command_that_does_not_end_is_killed_with_its_children", endless),
-    ("urgent_commands_come_first_and_their_daemons_do_not", urgent),
+    ("a_command_that_times_out_is_killed_with_its_children", endless),
 ];
+
+pub const ROOT_TESTS: &[Body] = &[("urgent_commands_have_priority_but_their_daemons_do_not", urgent)];
 
 pub const BODIES: &[Body] = &[("share_as_nemesis", share_as_nemesis)];
 
@@ -77,7 +78,7 @@ fn five_nodes(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
 fn endless(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 1, arguments)?;
     let host = local_host(&testbed.config().nodes[0])?;
-    // The child holds the pipes, too: to kill the shell alone would not do.
+    // The child holds the pipes too, so killing only the shell would hang.
     let number = directory_of(arguments)?.join("number");
     let script = format!("sleep 100000 & echo $! > {}; wait", number.display());
     let error = host.run_within(Duration::from_secs(2), "sh", &["-c", &script]).expect_err("it sleeps");
@@ -91,17 +92,14 @@ fn urgent(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     const GROUP: &str = "/proc/self/autogroup";
     let testbed = build(namespaces, 1, arguments)?;
     let (plain, urgent) = (&testbed.hosts()[0], &hosts_from(testbed.config())?[0]);
-    if plain.run("sh", &["-c", &format!("printf %s -1 > {GROUP}")]).is_err() {
-        println!("skipped: needs root outside of a user namespace, and {GROUP}");
-        return Ok(());
-    }
+    plain.run("sh", &["-c", &format!("printf %s -1 > {GROUP}")])?;
     contains(plain.run("cat", &[GROUP])?, "nice 0")?;
     contains(urgent.run("cat", &[GROUP])?, "nice -10")?;
     let daemon = urgent.start_daemon(&shell(directory_of(arguments)?, "exec sleep 100000"))?;
     contains(std::fs::read_to_string(format!("/proc/{}/autogroup", daemon.pid))?, "nice 0")
 }
 
-/// The host of a node as its own type, which can open sockets in the node's network.
+/// Returns a node's host as a [`LocalHost`], which can open sockets in the node's network.
 pub fn local_host(node: &TestbedNode) -> Result<LocalHost> {
     let namespace = Path::new("/run/netns").join(&node.name);
     Ok(LocalHost::new(&node.name, node.address, &namespace, &node.directory)?)
@@ -165,7 +163,7 @@ fn daemon(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let second = host.start_daemon(&spec)?;
     same("the new one is another", first == second, false)?;
     same("who it is", host.daemon()?, Some(second))?;
-    // A number that belongs to another process by now, told by its start.
+    // Simulate PID reuse: the same PID with an earlier start time.
     let earlier = labrys_nemesis::ProcessIdentity { pid: second.pid, start_ticks: second.start_ticks - 1 };
     same("an earlier process", host.process_state(earlier)?, ProcessState::Gone)?;
     host.signal(earlier, Signal::Kill).expect_err("another process has its number");
@@ -250,7 +248,7 @@ fn unknown_listener(namespaces: &TestNamespaces, arguments: &[String]) -> Result
     same("with a listener of another process", host.has_unknown_listener(7000)?, true)
 }
 
-/// The harness's part: another process, as the nemesis is, kills its daemon and starts another.
+/// Acts as the harness, while another process, like the nemesis, kills its daemon and starts a new one.
 fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let testbed = build(namespaces, 2, arguments)?;
     let host = &testbed.hosts()[0];
@@ -278,7 +276,7 @@ fn share(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
         exits(host, testbed.config()) == [(None, Some(9), true)]
     })?;
 
-    // Theirs has lost its parent: only init sees how it ends.
+    // The new daemon is an orphan, so only init sees its exit.
     host.write_file(&directory.join("data/stop"), b"")?;
     eventually("the end of theirs is noted as not intended", || {
         exits(host, testbed.config()) == [(None, Some(9), true), (Some(42), None, false)]
@@ -313,7 +311,7 @@ fn full_disk(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     nix::mount::mount(Some("tmpfs"), &nodes, Some("tmpfs"), flags, Some("size=64k"))?;
     let testbed = build(namespaces, 1, arguments)?;
     let host = &testbed.hosts()[0];
-    // Until not a byte more fits.
+    // Fill the disk completely.
     let full = std::fs::write(nodes.join("ballast"), vec![0_u8; 1 << 17]).expect_err("64 KiB");
     same("ballast", full.kind(), ErrorKind::StorageFull)?;
     let error = host.start_daemon(&shell(directory, "exec sleep 1000")).expect_err("a full disk");
