@@ -1,4 +1,5 @@
-//! Makes the enum `Defect` of the files in `store/defects/`: a variant for each, with the file's name. Its first line says what is wrong.
+//! Generates `enum Defect` from `store/defects/`: one variant per file, named after the file and described by its first
+//! line.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     for file in &files {
         let text = fs::read_to_string(file)?;
         let what = text.lines().next().and_then(|line| line.strip_prefix("# "));
-        let what = what.ok_or_else(|| format!("{}: begin with `# ` and what is wrong", file.display()))?;
+        let what = what.ok_or_else(|| {
+            format!("{}: the first line must be `# ` and a description of the bug", file.display())
+        })?;
         let name = file.file_stem().unwrap_or_default().to_string_lossy();
         let variant: String = name.split('-').map(capitalized).collect();
         variants += &format!("    /// {what}\n    {variant},\n");
@@ -23,18 +26,18 @@ fn main() -> Result<(), Box<dyn Error>> {
         texts += &format!("    ({name:?}, {what:?}),\n");
     }
     let code = format!(
-        "/// A bug that can be switched on.
+        "/// A deliberate bug that can be enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Defect {{
 {variants}}}
 
 impl Defect {{
-    /// All of them, in order of their names.
+    /// All defects, sorted by name.
     pub const ALL: &'static [Defect] = &[{all}];
 }}
 
-/// By defect, its name and what it does wrong.
+/// Name and description of each defect, indexed by discriminant.
 const TEXTS: &[(&str, &str)] = &[
 {texts}];
 "

@@ -16,7 +16,7 @@ fn main() {
     let service = Service::builder()
         .package("labrys.store")
         .name("Node")
-        .comment("Every node answers everything but what only a leader can; see `labrys_store::api`.")
+        .comment("The service of one node; see `labrys_store::api`.")
         .method(method("ask", "Ask", "crate::api::TimedRequest", "crate::client::logic::Reply").build())
         .method(watch.server_streaming().build())
         .method(deliver.client_streaming().build())

@@ -286,7 +286,7 @@ mod tests {
             ),
             (
                 &at_failpoint("before-step", "sleep"),
-                "--faults: action: `sleep` is not an action of a failpoint",
+                "--faults: action: `sleep` is not a failpoint action",
             ),
         ] {
             let problem = of(text).err().map(|error| error.to_string()).unwrap_or_default();

@@ -1,6 +1,6 @@
-//! The configurations that a log holds, and which one is in effect (thesis 4.1): the newest in the log, committed or not.
+//! The configurations in the log. The active one is the newest, committed or not (thesis 4.1).
 //!
-//! Complexity: O(log configurations) to ask, O(entries) to take in what was appended.
+//! Complexity: O(log configurations) per lookup, O(entries) per append.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -10,52 +10,51 @@ use crate::types::{Entry, LogIndex, NodeId, Payload};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Configurations {
-    /// By the index of their entry, ascending; the first is the one from before the entries that are kept.
+    /// Sorted by log index. The first one predates the retained entries.
     known: Vec<(LogIndex, Membership)>,
-    in_effect: usize,
-    /// Counts how often another one came into force.
+    active: usize,
+    /// Incremented whenever the active configuration changes.
     version: u64,
 }
 
 impl Configurations {
-    /// `first` was in effect at `base`; what follows is in `entries`.
+    /// Builds the history from `first`, which is active at `base`, and the `entries` after it.
     pub(crate) fn recovered<'a>(
         base: LogIndex,
         first: Membership,
         entries: impl IntoIterator<Item = &'a Entry>,
     ) -> Configurations {
-        let mut configurations = Configurations { known: vec![(base, first)], in_effect: 0, version: 0 };
+        let mut configurations = Configurations { known: vec![(base, first)], active: 0, version: 0 };
         configurations.appended(entries);
-        configurations.settle(LogIndex(u64::MAX));
+        configurations.activate_up_to(LogIndex(u64::MAX));
         configurations
     }
 
     pub(crate) fn current(&self) -> &Membership {
-        &self.known[self.in_effect].1
+        &self.known[self.active].1
     }
 
-    /// All who are members of it or of one before it that is still known, in ascending order.
-    pub(crate) fn present_and_former_members(&self) -> Vec<NodeId> {
-        let known = self.known[..=self.in_effect].iter();
+    /// Returns the sorted members of the active configuration and of all retained earlier ones.
+    pub(crate) fn current_and_former_members(&self) -> Vec<NodeId> {
+        let known = self.known[..=self.active].iter();
         let members: BTreeSet<NodeId> = known.flat_map(|(_, membership)| membership.members()).collect();
         members.into_iter().collect()
     }
 
     pub(crate) fn current_index(&self) -> LogIndex {
-        self.known[self.in_effect].0
+        self.known[self.active].0
     }
 
-    /// Where the entry of the newest one is, in effect or not.
+    /// Returns the log index of the newest configuration, active or not.
     pub(crate) fn newest_index(&self) -> LogIndex {
         self.known.last().map_or(LogIndex(0), |(index, _)| *index)
     }
 
-    /// Another number whenever another one is in effect.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
-    /// The one in effect for whoever has the log up to `index` only. `index` is not below the last call of `drop_before`.
+    /// Returns the configuration active at `index`, which must not precede the last `drop_before`.
     pub(crate) fn at(&self, index: LogIndex) -> &Membership {
         let after = self.known.partition_point(|(known, _)| *known <= index);
         &self.known[after.saturating_sub(1)].1
@@ -69,41 +68,41 @@ impl Configurations {
         }
     }
 
-    /// The log was cut: what was in effect before `from` is again.
+    /// Rolls back the configurations at or after `from`.
     pub(crate) fn truncated_from(&mut self, from: LogIndex) {
         let kept = self.known.partition_point(|(index, _)| *index < from).max(1);
         self.known.truncate(kept);
-        if self.in_effect >= kept {
-            (self.in_effect, self.version) = (kept - 1, self.version + 1);
+        if self.active >= kept {
+            (self.active, self.version) = (kept - 1, self.version + 1);
         }
     }
 
-    /// A snapshot has taken the place of the log up to `index`, where `membership` is in effect.
+    /// Replaces the history with the configuration of a snapshot at `index`.
     pub(crate) fn reset(&mut self, index: LogIndex, membership: Membership) {
         self.version += u64::from(*self.current() != membership);
-        (self.known, self.in_effect) = (vec![(index, membership)], 0);
+        (self.known, self.active) = (vec![(index, membership)], 0);
     }
 
-    /// Puts the newest one whose entry is not after `limit` in effect.
-    pub(crate) fn settle(&mut self, limit: LogIndex) {
+    /// Activates the newest configuration at or before `limit`.
+    pub(crate) fn activate_up_to(&mut self, limit: LogIndex) {
         let after = self.known.partition_point(|(index, _)| *index <= limit);
-        if self.in_effect != after.saturating_sub(1) {
-            (self.in_effect, self.version) = (after.saturating_sub(1), self.version + 1);
+        if self.active != after.saturating_sub(1) {
+            (self.active, self.version) = (after.saturating_sub(1), self.version + 1);
         }
     }
 
-    /// See [`crate::fingerprint`]. How often something changed is of no consequence.
+    /// See [`crate::fingerprint`]. The version does not affect behaviour.
     pub(crate) fn fingerprint(&self, hasher: &mut impl Hasher) {
-        let Configurations { known, in_effect, version: _ } = self;
-        (known, in_effect).hash(hasher);
+        let Configurations { known, active, version: _ } = self;
+        (known, active).hash(hasher);
     }
 
-    /// Nobody will ask what was in effect before `index` any more, which is applied.
+    /// Discards the configurations that were superseded by the applied index `index`.
     pub(crate) fn drop_before(&mut self, index: LogIndex) {
         let after = self.known.partition_point(|(known, _)| *known <= index);
-        let dropped = after.saturating_sub(1).min(self.in_effect);
+        let dropped = after.saturating_sub(1).min(self.active);
         self.known.drain(..dropped);
-        self.in_effect -= dropped;
+        self.active -= dropped;
     }
 }
 
@@ -117,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_in_force_follows_the_log_back_and_forth() {
+    fn active_configuration_follows_appends_and_truncations() {
         let entry = |index, membership: Membership| Entry {
             term: Term(1),
             index: LogIndex(index),
@@ -134,9 +133,9 @@ mod tests {
             (&of(&[1, 2, 3]), LogIndex(2))
         );
         configurations.appended([&fourth]);
-        configurations.settle(LogIndex(3));
+        configurations.activate_up_to(LogIndex(3));
         assert_eq!(configurations.current(), &of(&[1, 2, 3]));
-        configurations.settle(LogIndex(4));
+        configurations.activate_up_to(LogIndex(4));
         configurations.drop_before(LogIndex(3));
         assert_eq!((configurations.current(), configurations.known.len()), (&of(&[2, 3]), 2));
         configurations.truncated_from(LogIndex(4));

@@ -1,15 +1,14 @@
-//! What is on disk, and which messages wait for it.
+//! Tracks which state is durable, and withholds the messages that depend on it.
 //!
-//! The ordering duties of Raft live here and nowhere else: a message of a term leaves only when that term and the vote in
-//! it are durable (paper, Figure 2: "updated on stable storage before responding to RPCs"), and the durable end of the log
-//! is the only thing that an acknowledgement is computed from. The leader's own appends do not wait (thesis 10.2.1); the
-//! leader counts itself by the same durable end.
+//! All of Raft's write-ordering rules are here. A message is sent only after its term and the vote in that term are
+//! durable (paper, Figure 2: "updated on stable storage before responding to RPCs"), and acknowledgements are computed
+//! only from the durable end of the log. The leader's appends do not wait for its disk (thesis 10.2.1), but it counts
+//! itself towards a quorum only up to that durable end.
 //!
 //! # Bounds
 //!
-//! All withheld messages belong to the present term, and there is at most one of a kind to each node. The list of
-//! unwritten batches is bounded by its users: a leader refuses proposals, a follower loses appends (see
-//! [`Node::may_append_more`]).
+//! All withheld messages belong to the current term, with at most one of each kind per recipient. Backpressure bounds
+//! the unwritten batches: a leader refuses proposals and a follower drops appends (see [`Node::may_append_more`]).
 //!
 //! Complexity: O(1) amortised per batch, O(unwritten batches) per truncation.
 
@@ -22,20 +21,20 @@ use crate::types::{Effect, LogIndex, Message, MessageBody, NodeId, PersistBatch,
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Durability {
-    handed_out: Sequence,
+    issued: Sequence,
     persisted: Sequence,
-    /// Batches that were handed out and are not durable: number, and the last index that the log keeps from them and those before.
+    /// Batches issued but not yet durable, each with the last log index that will be durable once it is.
     unwritten: VecDeque<(Sequence, LogIndex)>,
-    /// The last entry of the present log that is durable, and all before it are.
+    /// End of the durable prefix of the current log.
     pub(crate) log_end: LogIndex,
     hard_state_dirty: bool,
-    /// The batch with the present hard state.
+    /// The batch that contains the current hard state.
     hard_state_in: Sequence,
     withheld: Vec<Message>,
 }
 
 impl Durability {
-    /// Everything up to `log_end` was found on disk.
+    /// Returns the state for a log that is durable up to `log_end`.
     pub(crate) fn recovered(log_end: LogIndex) -> Durability {
         Durability { log_end, ..Durability::default() }
     }
@@ -59,12 +58,12 @@ impl Durability {
         }
     }
 
-    /// The term changed: answers and requests of the old one are worth nothing any more.
+    /// Drops the withheld messages, which a term change has made obsolete.
     pub(crate) fn clear_withheld(&mut self) {
         self.withheld.clear();
     }
 
-    /// Keeps a message until the hard state is durable, in place of an earlier one of its kind.
+    /// Holds a message until the hard state is durable, replacing an earlier one of the same kind and recipient.
     fn withhold(&mut self, message: Message) {
         let same_kind = |other: &Message| {
             other.to == message.to && mem::discriminant(&other.body) == mem::discriminant(&message.body)
@@ -77,12 +76,12 @@ impl Durability {
 }
 
 impl Node {
-    /// The term or the vote changed: it goes into the next batch, and everything promised in this term waits for that.
+    /// Marks the hard state for the next batch. Messages are withheld until that batch is durable.
     pub(crate) fn hard_state_changed(&mut self) {
         self.durability.hard_state_dirty = true;
     }
 
-    /// Sends a message of the present term, now or when the term and the vote are durable.
+    /// Sends a message in the current term, as soon as the hard state is durable.
     pub(crate) fn send(&mut self, to: NodeId, body: MessageBody) {
         let message = Message { from: self.config.id, to, term: self.hard_state.term, body };
         if self.durability.hard_state_is_durable() {
@@ -92,21 +91,21 @@ impl Node {
         }
     }
 
-    /// Sends a message of a trial round, which promises nothing and therefore waits for nothing.
+    /// Sends a pre-vote message immediately: it promises nothing.
     pub(crate) fn send_pre_vote(&mut self, to: NodeId, term: Term, body: MessageBody) {
         self.effects.push(Effect::Send(Message { from: self.config.id, to, term, body }));
     }
 
-    /// Whether the disk keeps up well enough for more entries to be taken.
+    /// Returns whether the disk backlog is short enough to accept more entries.
     pub(crate) fn may_append_more(&self) -> bool {
         self.durability.unwritten.len() < 4 * self.config.max_inflight_batches
     }
 
-    pub(crate) fn hand_out_batch(&mut self) {
-        let sequence = self.durability.handed_out.next();
+    pub(crate) fn issue_batch(&mut self) {
+        let sequence = self.durability.issued.next();
         let hard_state = mem::take(&mut self.durability.hard_state_dirty).then_some(self.hard_state);
         let mut batch = PersistBatch { sequence, hard_state, ..PersistBatch::default() };
-        self.log.hand_out(&mut batch);
+        self.log.drain_into(&mut batch);
         let changes_log =
             batch.reset_after.is_some() || batch.truncate_from.is_some() || !batch.entries.is_empty();
         if !changes_log && hard_state.is_none() {
@@ -115,16 +114,16 @@ impl Node {
         if hard_state.is_some() {
             self.durability.hard_state_in = sequence;
         }
-        self.durability.handed_out = sequence;
+        self.durability.issued = sequence;
         self.durability.unwritten.push_back((sequence, self.log.last_index()));
         self.effects.push(Effect::Persist(batch));
     }
 
     pub(crate) fn on_persisted(&mut self, sequence: Sequence) -> Result<(), Halted> {
-        if sequence > self.durability.handed_out {
-            return self.broken(format!(
-                "the driver says that batch {sequence} is durable, but the last one handed out was {}",
-                self.durability.handed_out
+        if sequence > self.durability.issued {
+            return self.invariant_violated(format!(
+                "the driver reported batch {sequence} as durable, but the last issued batch is {}",
+                self.durability.issued
             ));
         }
         let hard_state_was_durable = self.durability.hard_state_is_durable();
@@ -136,11 +135,11 @@ impl Node {
         }
         if !hard_state_was_durable && self.durability.hard_state_is_durable() {
             self.effects.extend(mem::take(&mut self.durability.withheld).into_iter().map(Effect::Send));
-            self.on_vote_granted(self.config.id); // If the vote is for itself, it counts from now on.
+            self.on_vote_granted(self.config.id); // A candidate's own vote counts only once it is durable.
         }
         match self.role_state {
             RoleState::Leader(_) => self.advance_commit(),
-            _ => self.acknowledge_what_is_durable(),
+            _ => self.acknowledge_durable(),
         }
         Ok(())
     }

@@ -1,10 +1,9 @@
-//! The follower's side of the log: checking an append, taking its entries, acknowledging what is durable.
+//! Log replication on a follower: the consistency check, appending, and acknowledgements.
 //!
-//! Paper, Figure 2 (AppendEntries RPC, receiver implementation).
+//! Source: paper, Figure 2 (AppendEntries RPC, receiver implementation).
 //!
-//! An acknowledgement is never a message that waits: it is computed from two numbers, how far the log agrees with the
-//! leader's and how far it is durable, whenever one of them has moved. So a slow disk delays acknowledgements but neither
-//! heartbeats' answers nor memory's bound.
+//! Acknowledgements are never queued. One is computed from the match index and the durable index whenever either
+//! advances. A slow disk therefore delays acknowledgements, but neither delays heartbeat replies nor grows memory.
 //!
 //! Complexity: O(entries of the message) per append, O(log length) per rejection.
 
@@ -12,16 +11,16 @@ use crate::defects::Defect;
 use crate::node::{Halted, Node, RoleState};
 use crate::types::{AppendRejection, Entry, LogIndex, MessageBody, NodeId, Term};
 
-/// What this node has accepted from the leader of its term.
+/// A follower's replication state for the current leader.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Acceptance {
-    /// The log agrees with the leader's up to here.
+    /// The log matches the leader's up to this index.
     matched: LogIndex,
     acknowledged: LogIndex,
     pub(crate) round: u64,
 }
 
-/// The place in the leader's log to which an append attaches.
+/// The entry that precedes an append's entries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Previous {
     pub(crate) index: LogIndex,
@@ -40,25 +39,25 @@ impl Node {
         self.recognise_leader(from)?;
         self.note_round(round);
         let (previous, entries) = self.without_compacted(previous, entries);
-        let trusts = entries.is_empty() && self.config.defects.has(Defect::HeartbeatSkipsPrevCheck);
-        if self.log.term_at(previous.index) != Some(previous.term) && !trusts {
+        let skips_check = entries.is_empty() && self.config.defects.has(Defect::HeartbeatSkipsPrevCheck);
+        if self.log.term_at(previous.index) != Some(previous.term) && !skips_check {
             self.reject_append(from, previous, round);
             return Ok(());
         }
-        let last_vouched_for = LogIndex(previous.index.0 + entries.len() as u64);
+        let last_new_index = LogIndex(previous.index.0 + entries.len() as u64);
         let is_heartbeat = entries.is_empty();
-        if !self.take_entries(entries)? {
+        if !self.append_entries(entries)? {
             return Ok(());
         }
-        self.acceptance.matched = self.acceptance.matched.max(last_vouched_for);
+        self.acceptance.matched = self.acceptance.matched.max(last_new_index);
         let limit = if self.config.defects.has(Defect::CommitIndexNotMin) {
             self.log.last_index()
         } else {
-            last_vouched_for
+            last_new_index
         };
         self.commit = self.commit.max(leader_commit.min(limit));
-        self.settle_membership();
-        if is_heartbeat || self.acknowledgeable_end() >= last_vouched_for {
+        self.update_membership();
+        if is_heartbeat || self.acknowledgeable_end() >= last_new_index {
             self.acknowledge(from);
         }
         Ok(())
@@ -68,14 +67,14 @@ impl Node {
         if self.leader.is_some_and(|leader| leader != from) {
             let term = self.hard_state.term;
             let known = self.leader.unwrap_or_default();
-            self.broken(format!("term {term} has two leaders, node {known} and node {from}"))?;
+            self.invariant_violated(format!("term {term} has two leaders, node {known} and node {from}"))?;
         }
         if self.leader != Some(from) || !matches!(self.role_state, RoleState::Follower) {
             self.become_follower(self.hard_state.term, Some(from));
         }
         self.leader_contact_ms = Some(self.now_ms);
-        self.found_a_leader();
-        self.was_removed = false; // Whoever is told so again, is so for good.
+        self.reset_election_backoff();
+        self.was_removed = false; // A removed node will be told again when it campaigns.
         self.reset_election_deadline();
         Ok(())
     }
@@ -84,7 +83,7 @@ impl Node {
         self.acceptance.round = self.acceptance.round.max(round);
     }
 
-    /// Drops from an append what this log has compacted: that was committed, hence agrees.
+    /// Strips already compacted entries from an append. They are committed, so they match.
     fn without_compacted(&self, previous: Previous, mut entries: Vec<Entry>) -> (Previous, Vec<Entry>) {
         let base = self.log.base_index();
         if previous.index >= base {
@@ -96,11 +95,11 @@ impl Node {
         (Previous { index: base, term }, entries)
     }
 
-    /// Drops what conflicts with `entries` and appends what is missing (Figure 2, receiver's steps 3 and 4). False: the
-    /// disk is so far behind that the message is treated as lost.
-    fn take_entries(&mut self, mut entries: Vec<Entry>) -> Result<bool, Halted> {
-        let cuts = self.config.defects.has(Defect::TruncateCommitted);
-        let is_new = |entry: &Entry| cuts || self.log.term_at(entry.index) != Some(entry.term);
+    /// Truncates conflicting entries and appends the new ones (Figure 2, receiver steps 3 and 4). Returns false if the
+    /// message was dropped because of the disk backlog.
+    fn append_entries(&mut self, mut entries: Vec<Entry>) -> Result<bool, Halted> {
+        let always_truncates = self.config.defects.has(Defect::TruncateCommitted);
+        let is_new = |entry: &Entry| always_truncates || self.log.term_at(entry.index) != Some(entry.term);
         let Some(position) = entries.iter().position(is_new) else { return Ok(true) };
         if !self.may_append_more() {
             return Ok(false);
@@ -111,13 +110,13 @@ impl Node {
         }
         self.configurations.appended(&entries[position..]);
         self.log.extend(entries.drain(position..));
-        self.settle_membership();
+        self.update_membership();
         Ok(true)
     }
 
     fn truncate_from(&mut self, from: LogIndex) -> Result<(), Halted> {
         if from <= self.commit {
-            self.broken(format!(
+            self.invariant_violated(format!(
                 "entry {from} conflicts with the leader's log but was committed ({})",
                 self.commit
             ))?;
@@ -129,7 +128,7 @@ impl Node {
         Ok(())
     }
 
-    /// Tells the leader where the logs may agree.
+    /// Rejects an append, with a hint where the logs may match.
     fn reject_append(&mut self, leader: NodeId, previous: Previous, round: u64) {
         let below = previous.index.min(self.log.last_index());
         let hint_index = self.log.last_at_or_below(below, previous.term);
@@ -138,7 +137,7 @@ impl Node {
         self.send(leader, MessageBody::AppendReply { round, outcome: Err(rejection) });
     }
 
-    /// How far this node may say that it has the log.
+    /// Returns the highest index that this node may acknowledge.
     fn acknowledgeable_end(&self) -> LogIndex {
         if self.config.defects.has(Defect::FollowerAcksBeforeFsync) {
             return self.log.last_index();
@@ -146,14 +145,14 @@ impl Node {
         self.durable_end()
     }
 
-    /// Everything committed agrees with the log of any leader (leader completeness): tells the present one so.
-    pub(crate) fn acknowledge_what_is_committed(&mut self) {
+    /// Acknowledges up to the commit index. By leader completeness, committed entries match every leader's log.
+    pub(crate) fn acknowledge_committed(&mut self) {
         let Some(leader) = self.leader.filter(|leader| *leader != self.config.id) else { return };
         self.acceptance.matched = self.acceptance.matched.max(self.commit);
         self.acknowledge(leader);
     }
 
-    /// Tells the leader how far the logs agree, durably here.
+    /// Acknowledges the prefix that is both matching and durable.
     fn acknowledge(&mut self, leader: NodeId) {
         let matched = self.acceptance.matched.min(self.acknowledgeable_end());
         self.acceptance.acknowledged = matched;
@@ -161,15 +160,15 @@ impl Node {
         self.send(leader, MessageBody::AppendReply { round, outcome: Ok(matched) });
     }
 
-    /// The disk has caught up: acknowledges what was not before.
-    pub(crate) fn acknowledge_what_is_durable(&mut self) {
+    /// Acknowledges entries that have newly become durable.
+    pub(crate) fn acknowledge_durable(&mut self) {
         let Some(leader) = self.leader else { return };
         if self.acceptance.matched.min(self.acknowledgeable_end()) > self.acceptance.acknowledged {
             self.acknowledge(leader);
         }
     }
 
-    /// Another term or leader: nothing is known of how the logs compare.
+    /// Forgets the replication state after a change of term or leader.
     pub(crate) fn clear_acceptance(&mut self) {
         self.acceptance = Acceptance::default();
     }

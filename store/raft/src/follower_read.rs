@@ -1,12 +1,11 @@
-//! Linearizable reads at a follower: it asks the leader for an index, waits until its own state machine is that far, and answers
-//! itself (thesis 6.4, last paragraph).
+//! Linearizable reads on a follower: it requests a read index from the leader, waits until it has applied that index,
+//! and serves the read locally (thesis 6.4, last paragraph).
 //!
-//! Requests are batched: while one is on its way, reads that arrive wait for the next. A request without an answer after a
-//! heartbeat interval is followed by a new one, with a new number; a read is answered by the answer to any request that was
-//! sent after it arrived, and by no other. Numbers begin again with each life of a node, so they are told apart by the life
-//! ([`crate::Config::incarnation`]).
+//! Requests are batched: reads that arrive while one is in flight wait for the next. A request is retried under a new
+//! number after a heartbeat interval. A read may use only the reply to a request that was sent after it arrived.
+//! Numbering restarts with the node, so requests also carry [`crate::Config::incarnation`].
 //!
-//! Complexity: O(1) amortised per read. Bounds: as for all reads (`max_pending`).
+//! Complexity: O(1) amortized per read. `max_pending` bounds the queue.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -17,25 +16,24 @@ use crate::node::{Node, RoleState};
 use crate::queue::pop_front_if;
 use crate::types::{Effect, LogIndex, MessageBody, NodeId, RefusalReason, Term, Token};
 
-/// A read that waits here.
 #[derive(Clone, Debug, Hash)]
 struct ForwardedRead {
     token: Token,
-    /// The first request that was sent after it arrived.
+    /// The first request sent after the read arrived.
     first_request: u64,
-    /// What must be applied before it is answered, once the leader has said it.
+    /// The read index, once the leader has replied.
     index: Option<LogIndex>,
 }
 
-/// The reads of this node's own clients, oldest first.
+/// Pending follower reads, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FollowerReads {
     waiting: VecDeque<ForwardedRead>,
-    /// The last request sent.
+    /// Number of the last request sent.
     request: u64,
-    /// When it was sent, while its answer is awaited.
+    /// Send time of the last request, while it is unanswered.
     sent_ms: Option<u64>,
-    /// Whom the reads are meant for.
+    /// The leader that the pending reads depend on.
     leader: Option<(Term, NodeId)>,
 }
 
@@ -64,12 +62,12 @@ impl Node {
         self.follower_reads.waiting.push_back(ForwardedRead { token, first_request, index: None });
     }
 
-    pub(crate) fn ask_leader(&mut self) {
+    pub(crate) fn request_read_index(&mut self) {
         self.refuse_reads_of_another_leader();
         let (Some(leader), RoleState::Follower) = (self.leader, &self.role_state) else { return };
         let reads = &mut self.follower_reads;
-        let patience_ms = self.config.heartbeat_interval_ms;
-        let is_lost = reads.sent_ms.is_some_and(|sent_ms| self.now_ms - sent_ms >= patience_ms);
+        let timeout_ms = self.config.heartbeat_interval_ms;
+        let is_lost = reads.sent_ms.is_some_and(|sent_ms| self.now_ms - sent_ms >= timeout_ms);
         let has_open = reads.waiting.back().is_some_and(|read| read.index.is_none());
         if !has_open || (reads.sent_ms.is_some() && !is_lost) {
             return;
@@ -80,10 +78,10 @@ impl Node {
         self.send(leader, body);
     }
 
-    /// The leader says how far the state machine must be for the reads before `request`.
+    /// Assigns `index` to the reads that arrived before `request` was sent.
     pub(crate) fn on_read_index_reply(&mut self, incarnation: u64, request: u64, index: LogIndex) {
         if incarnation != self.config.incarnation {
-            return; // It was asked for in an earlier life.
+            return; // A reply to an earlier incarnation.
         }
         let reads = &mut self.follower_reads;
         if request == reads.request {
@@ -93,23 +91,23 @@ impl Node {
         covered.for_each(|read| read.index = read.index.or(Some(index)));
     }
 
-    /// Answers the reads for which the state machine is far enough. O(1) amortised.
+    /// Releases the reads whose index is applied. O(1) amortized.
     pub(crate) fn answer_follower_reads(&mut self) {
         let applied = self.applied;
-        let hurries = self.config.defects.has(Defect::ReadIndexNotWaitingApply);
-        let waits_for_nothing =
-            |read: &ForwardedRead| read.index.is_some_and(|index| hurries || index <= applied);
-        while let Some(read) = pop_front_if(&mut self.follower_reads.waiting, waits_for_nothing) {
+        let skips_apply_wait = self.config.defects.has(Defect::ReadIndexNotWaitingApply);
+        let is_ready =
+            |read: &ForwardedRead| read.index.is_some_and(|index| skips_apply_wait || index <= applied);
+        while let Some(read) = pop_front_if(&mut self.follower_reads.waiting, is_ready) {
             let index = read.index.unwrap_or_default();
             self.effects.push(Effect::ReadReady { token: read.token, index, valid_until_ms: None });
         }
     }
 
-    /// Reads whose leader is the leader no more are not answered: those without an index will get none, and a node that is a
-    /// member no more may never apply the others'.
+    /// Refuses all pending reads after a leader change. Those without an index will never get one, and a removed node
+    /// may never apply the index of the others.
     fn refuse_reads_of_another_leader(&mut self) {
-        let present = self.leader.map(|leader| (self.hard_state.term, leader));
-        if self.follower_reads.leader.is_none() || self.follower_reads.leader == present {
+        let current = self.leader.map(|leader| (self.hard_state.term, leader));
+        if self.follower_reads.leader.is_none() || self.follower_reads.leader == current {
             return;
         }
         self.follower_reads.leader = None;

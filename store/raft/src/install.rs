@@ -1,8 +1,8 @@
-//! InstallSnapshot: sending a snapshot to a follower that needs entries which are no longer in the log, and receiving one.
+//! InstallSnapshot: sends a snapshot to a follower that needs compacted entries, and receives one.
 //!
-//! Paper, section 7 and Figure 13; thesis 5.1. The bytes come in chunks, in order, and are the driver's: neither leader nor
-//! follower ever has more than one chunk of a snapshot in memory. A follower takes the next chunk when the one before is
-//! written, and acknowledges the whole when it is durable.
+//! Sources: paper, section 7 and Figure 13; thesis 5.1. Chunks are sent in order, and neither side holds more than one
+//! in memory. A follower requests the next chunk once the previous one is written, and acknowledges the snapshot once
+//! it is durable.
 //!
 //! Complexity: O(1) per message, apart from the bytes.
 
@@ -13,15 +13,15 @@ use crate::node::{Halted, Node, RoleState};
 use crate::snapshot_transfer::Transfer;
 use crate::types::{Effect, LogIndex, MessageBody, NodeId, Snapshot, Term, Wanted};
 
-/// A snapshot that this node is being sent.
+/// A snapshot that is being received.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Incoming {
     pub(crate) snapshot: Snapshot,
-    /// The last term whose leader sent a part of it.
+    /// The latest term in which a chunk arrived.
     term: Term,
-    /// Everything before this byte was given to the driver.
+    /// Bytes passed to the driver.
     received: u64,
-    /// Everything before this byte is written.
+    /// Bytes that the driver has written.
     written: u64,
 }
 
@@ -42,8 +42,8 @@ pub(crate) struct Chunk {
 }
 
 impl Chunk {
-    /// Whether a leader of this protocol can have sent it.
-    pub(crate) fn makes_sense(snapshot: &Snapshot, offset: u64, data: &Bytes) -> bool {
+    /// Returns whether the chunk is consistent with its snapshot's metadata.
+    pub(crate) fn is_well_formed(snapshot: &Snapshot, offset: u64, data: &Bytes) -> bool {
         let end = offset.checked_add(data.len() as u64);
         snapshot.index().0 > 0
             && end.is_some_and(|end| end <= snapshot.length_bytes)
@@ -52,7 +52,7 @@ impl Chunk {
 }
 
 impl Node {
-    /// The leader of the present term sends a part of a snapshot, or asks how far this node is with it.
+    /// Handles a chunk or progress probe from the current leader.
     pub(crate) fn on_install_snapshot(
         &mut self,
         from: NodeId,
@@ -64,12 +64,13 @@ impl Node {
         let Chunk { snapshot, offset, data } = chunk;
         let index = snapshot.index();
         if index <= self.commit {
-            self.acknowledge_what_is_committed();
+            self.acknowledge_committed();
             return Ok(());
         }
         let term = self.hard_state.term;
         match &mut self.incoming {
-            // A leader never goes back to an older snapshot: this message is late. The next leader may have an older one.
+            // A leader never reverts to an older snapshot, so this message is stale. A new leader may have an older
+            // one.
             Some(newer) if newer.term == term && newer.snapshot.index() > index => return Ok(()),
             Some(same) if same.snapshot == snapshot => same.term = term,
             _ => self.incoming = Some(Incoming::new(snapshot, term)),
@@ -92,25 +93,25 @@ impl Node {
 
     pub(crate) fn on_snapshot_chunk_written(&mut self, index: LogIndex, end: u64) {
         let Some(incoming) = &mut self.incoming else { return };
-        // Of another snapshot, the report is late. Of the last chunk, what counts is whether the whole is durable.
+        // Ignore a stale report for another snapshot. The last chunk is acknowledged only once the snapshot is durable.
         let is_expected = incoming.snapshot.index() == index && incoming.received == end;
         if !is_expected || end == incoming.snapshot.length_bytes {
             return;
         }
         incoming.written = end;
-        self.ask_for_more();
+        self.request_next_chunk();
     }
 
-    /// What was received is not what was announced: it is to be sent again.
+    /// Requests the snapshot again after it failed verification.
     pub(crate) fn on_snapshot_damaged(&mut self, index: LogIndex) {
         let Some(incoming) = &mut self.incoming else { return };
         if incoming.snapshot.index() == index && incoming.received == incoming.snapshot.length_bytes {
             (incoming.received, incoming.written) = (0, 0);
-            self.ask_for_more();
+            self.request_next_chunk();
         }
     }
 
-    fn ask_for_more(&mut self) {
+    fn request_next_chunk(&mut self) {
         let (Some(incoming), Some(leader)) = (&self.incoming, self.leader) else { return };
         if leader == self.config.id {
             return;
@@ -120,21 +121,22 @@ impl Node {
         self.send(leader, MessageBody::SnapshotReply { round, index, wanted });
     }
 
-    /// Sends follower number `position`, which is being sent a snapshot, a question if one is due, and has its next chunk read.
+    /// Advances the snapshot transfer to the follower at `position`: sends a probe if one is due, and requests the next
+    /// chunk.
     pub(crate) fn send_snapshot(&mut self, position: usize, is_due: bool) {
         let max_bytes = self.config.snapshot_chunk_bytes;
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
         let round = leadership.round;
         let (to, progress) = &mut leadership.followers[position];
         let Some(transfer) = progress.transfer_mut() else { return };
-        let asks = transfer.take_question() || is_due;
+        let sends_probe = transfer.take_probe() || is_due;
         let read = transfer.take_read(max_bytes);
         let (to, snapshot, offset) = (*to, transfer.snapshot.clone(), transfer.offset);
         if let Some(length) = read {
             let index = snapshot.index();
             self.effects.push(Effect::ReadSnapshotChunk { to, index, offset, length });
         }
-        if asks {
+        if sends_probe {
             let data = Bytes::new();
             self.send(to, MessageBody::InstallSnapshot { snapshot, offset, data, round });
         }
@@ -156,12 +158,12 @@ impl Node {
     pub(crate) fn on_snapshot_unreadable(&mut self, index: LogIndex) {
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
         let transfers = leadership.followers.iter_mut().filter_map(|(_, progress)| progress.transfer_mut());
-        transfers.filter(|transfer| transfer.snapshot.index() == index).for_each(Transfer::give_up);
+        transfers.filter(|transfer| transfer.snapshot.index() == index).for_each(Transfer::abandon);
     }
 
     pub(crate) fn on_snapshot_reply(&mut self, from: NodeId, round: u64, index: LogIndex, wanted: Wanted) {
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
-        // Nobody was asked for a later one: nonsense, which must not confirm rounds to come.
+        // A malformed reply must not confirm a future round.
         let round = round.min(leadership.round);
         let Some(progress) = leadership.progress_of_mut(from) else { return };
         progress.note_contact(self.now_ms, round);

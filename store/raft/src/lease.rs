@@ -1,24 +1,23 @@
-//! The leader's lease: how long nobody else can lead (thesis 6.4.1).
+//! Leader leases (thesis 6.4.1).
 //!
-//! A voter that hears from a leader disregards requests for votes for an election timeout of its own clock. If a majority has
-//! answered a round that began at `s` of the leader's clock, each of them heard from the leader at `s` or later, so until
-//! `s + election timeout / drift bound` no majority can have elected another leader, and nothing can have been committed that
-//! the leader does not know. The argument needs, and the code keeps:
+//! A voter that hears from a leader ignores vote requests for an election timeout of its own clock. If a majority has
+//! answered a round that began at `s` on the leader's clock, each of them heard from the leader at `s` or later. So
+//! until `s + election timeout / drift bound` no other leader can be elected, and nothing can be committed without this
+//! leader. The argument requires that:
 //!
-//! - clocks whose rates differ by at most the bound; jumps of the wall clock do not matter, clocks are monotonic;
-//! - that a voter counts from a reading of its clock that is *not before* the message arrived (the duty at
-//!   [`crate::Input::Tick`]), and the leader from one that is not after it was sent (the last tick);
-//! - that readings are whole milliseconds, rounded down: a voter may count from a reading that is up to one too low, so a lease is
-//!   one shorter;
-//! - that a voter which restarts keeps its promise: it votes for nobody for an election timeout (`Node::new`);
-//! - that no candidate is exempt: a transfer of leadership makes one, so it ends the lease, for the rest of the term, since
-//!   the request to take over may arrive late (`transfer`);
-//! - that the answer is looked at again after the state machine was read (the duty at [`crate::Effect::ReadReady`]).
+//! - clock rates differ by at most the bound. Clocks are monotonic, so wall-clock jumps do not matter;
+//! - a voter counts from a clock reading taken *after* the message arrived (see [`crate::Input::Tick`]), and the leader
+//!   from one taken before it was sent (the last tick);
+//! - the lease is shortened by 1 ms, because readings are rounded down to whole milliseconds;
+//! - a restarted voter keeps its promise by not voting for an election timeout (`Node::new`);
+//! - no candidate is exempt. The target of a leadership transfer is, and `TimeoutNow` may be delayed, so a transfer
+//!   ends the lease for the rest of the term (`transfer`);
+//! - the driver checks the lease again after reading the state machine (see [`crate::Effect::ReadReady`]).
 //!
-//! A lease answers only reads that need not wait for the state machine; others go the way of ReadIndex.
+//! A read that would have to wait for the state machine falls back to ReadIndex.
 //!
-//! Complexity: O(1) amortised per round. Bounds: one number per round of the last election timeout, because a leader that
-//! nobody answers steps down.
+//! Complexity: O(1) amortized per round. Only the rounds of the last election timeout are stored, because a leader
+//! without replies steps down.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -28,14 +27,14 @@ use crate::fingerprint::Clock;
 use crate::node::{Node, RoleState};
 use crate::queue::pop_front_if;
 
-/// What a leader remembers of its rounds.
+/// The leader's lease state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lease {
-    /// Rounds that no majority has answered yet, and when they began, oldest first.
+    /// Unconfirmed rounds and their start times, oldest first.
     begun: VecDeque<(u64, u64)>,
-    /// When the newest round began that a majority has answered.
+    /// Start time of the newest round that a majority has confirmed.
     confirmed_start_ms: Option<u64>,
-    /// There is none any more in this term.
+    /// Whether the lease has ended for the rest of the term.
     ended: bool,
 }
 
@@ -63,12 +62,11 @@ impl Lease {
 }
 
 impl Node {
-    /// Whether this cluster has leases at all.
     pub(crate) fn has_leases(&self) -> bool {
         self.config.lease_reads && self.config.check_quorum
     }
 
-    /// Until when this leader's lease is valid by its own clock; `None`: it has none now.
+    /// Returns the lease's expiry on the leader's clock, or `None` without a valid lease.
     pub(crate) fn lease_until_ms(&self) -> Option<u64> {
         let RoleState::Leader(leadership) = &self.role_state else { return None };
         let start_ms = leadership.lease.confirmed_start_ms?;
@@ -77,11 +75,11 @@ impl Node {
         }
         let timeout_ms = self.config.election_timeout_ms;
         let until_ms = if self.config.defects.has(Defect::LeaseReadClockSkew) {
-            start_ms.saturating_add(4 * timeout_ms) // A clock of its own makes of it.
+            start_ms.saturating_add(4 * timeout_ms) // Defect: the lease outlasts the voters' promises.
         } else {
             start_ms
                 .saturating_add(timeout_ms * 100 / self.config.max_clock_drift_percent.saturating_add(100))
-                .saturating_sub(1) // A voter's clock may have read up to one millisecond less than it was.
+                .saturating_sub(1) // Clock readings are rounded down.
         };
         (self.now_ms < until_ms).then_some(until_ms)
     }
@@ -92,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_counts_from_the_start_of_the_newest_round_that_a_majority_answered() {
+    fn lease_starts_with_the_newest_confirmed_round() {
         let mut lease = Lease::default();
         for (round, now_ms) in [(1, 10), (2, 30), (3, 50)] {
             lease.began(round, now_ms);

@@ -1,36 +1,37 @@
 //! Raft without I/O: inputs in, effects out.
 //!
-//! [`Node::step`] takes one [`Input`] and appends [`Effect`]s to a list. It never reads a clock, a disk, a socket or a
-//! global random generator: the same inputs in the same order give the same effects, on a server and in a simulator.
+//! [`Node::step`] takes one [`Input`] and appends [`Effect`]s to a list. It never touches a clock, disk, socket or
+//! global random generator, so the same inputs produce the same effects on a server and in a simulator.
 //!
-//! What this crate is not: a server, a log on disk, a state machine, a client protocol. `PAPER.md` says which rule stands
-//! where, and what deviates.
+//! The driver supplies the network, the on-disk log, the state machine and the client protocol. `PAPER.md` maps each
+//! rule of Raft to its code and tests, and lists the deviations.
 //!
 //! Source: Diego Ongaro, *Consensus: Bridging Theory and Practice* (2014), "the thesis" in comments, and Ongaro and
 //! Ousterhout, *In Search of an Understandable Consensus Algorithm* (extended version, 2014), "the paper".
 //!
-//! # Map
+//! # Modules
 //!
-//! - `types`: what goes in and comes out
-//! - `receive`: whether a message makes sense, and what its term says
-//! - `node`: the state, the entry points, the order in which a step is finished
-//! - `election`: timeouts, pre-vote, votes, changes of role
-//! - `replication`: the leader's side of the log; `progress`: what it knows of one follower
-//! - `follower`: the follower's side of the log
-//! - `snapshot`: snapshots in the place of the log's beginning, and its compaction; `install`: sending and receiving them;
-//!   `snapshot_transfer`: what a leader knows of one on its way
-//! - `durability`: what is on disk, and which messages wait for it
-//! - `transfer`: handing leadership over
-//! - `read_index`: linearizable reads; `follower_read`: the same at a follower; `lease`: without asking; `apply`: handing committed entries to the state machine
-//! - `membership`: a configuration and its changes; `configurations`: which one is in effect; `reconfiguration`: how a leader
-//!   changes them
-//! - `log`, `quorum`: the two data structures
-//! - `fingerprint`: telling the states of a node apart, for explorations
+//! - `types`: inputs, effects, messages and configuration
+//! - `receive`: message validation and term handling
+//! - `node`: node state, entry points, and the order of work within a step
+//! - `election`: timeouts, pre-vote, votes and role changes
+//! - `replication`, `progress`: log replication on the leader, and its per-follower state
+//! - `follower`: log replication on a follower
+//! - `snapshot`: log compaction and snapshot installation
+//! - `install`, `snapshot_transfer`: the InstallSnapshot exchange, and the leader's state for it
+//! - `durability`: tracks durable state and withholds the messages that depend on it
+//! - `transfer`: leadership transfer
+//! - `read_index`, `follower_read`, `lease`: linearizable reads
+//! - `apply`: delivery of committed entries to the state machine
+//! - `membership`, `configurations`, `reconfiguration`: configurations, their history in the log, and membership
+//!   changes
+//! - `log`, `quorum`: the in-memory log and majority computation
+//! - `fingerprint`: state hashing for model checking
 //!
 //! # Complexity
 //!
-//! With n members: a proposal costs O(n) for its messages, an acknowledgement O(n log n) for the majority, a back-up step
-//! O(log length); each amortised per message, whatever the length of the log. Payloads are shared ([`bytes::Bytes`]).
+//! With n members, a proposal costs O(n), an acknowledgement O(n log n), and a log backtracking step O(log length),
+//! each amortized per message. Payloads are reference-counted ([`bytes::Bytes`]).
 
 mod apply;
 mod configurations;

@@ -1,12 +1,11 @@
-//! The log in memory: entries after a base, and how much of it was already handed out to be written.
+//! The in-memory log, and which part of it has been issued for writing. `durability` tracks which part is durable.
 //!
-//! Not the log on disk, and not what is durable (`durability` knows that). The base is the position before the first entry
-//! kept: 0, or one that a durable snapshot contains.
+//! The *base* is the position before the first retained entry: 0, or an index that a durable snapshot covers.
 //!
-//! Complexity: everything O(1) amortised except `slice` (O(entries returned)), `compact` (O(entries dropped)) and `last_at_or_below` (O(log length), a
-//! binary search: terms never fall along a log).
+//! Complexity: O(1) amortized, except `slice` (O(entries returned)), `compact` (O(entries dropped)) and
+//! `last_at_or_below` (a binary search).
 //!
-//! Invariants: indexes are consecutive; terms never fall; `handed_out <= last`.
+//! Invariants: indexes are consecutive; terms never decrease; `issued <= last_index()`.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -18,21 +17,21 @@ pub(crate) struct Log {
     base_index: LogIndex,
     base_term: Term,
     entries: VecDeque<Entry>,
-    /// Behind each entry, how many bytes of payload there were up to it, from any beginning on.
+    /// Cumulative payload bytes after each entry, from an arbitrary origin.
     ends: VecDeque<u64>,
-    /// Up to here the entries were put into a [`PersistBatch`].
-    handed_out: LogIndex,
-    /// Entries from here on that were handed out have been dropped since the last batch.
+    /// The last entry that was put into a [`PersistBatch`].
+    issued: LogIndex,
+    /// The lowest issued index that was truncated since the last batch.
     dropped_from: Option<LogIndex>,
-    /// All that was handed out has been dropped since the last batch: a snapshot up to here has taken its place.
+    /// Set if a snapshot at this index has replaced the whole log since the last batch.
     reset_after: Option<LogIndex>,
 }
 
 impl Log {
-    /// A log with everything in it already on disk: consecutive entries, the first at most one after the snapshot's last.
+    /// Builds the log from durable, consecutive entries that start at most one past the snapshot.
     ///
-    /// If the entries do not agree with the snapshot (they conflict with it, or end before it: the node died while it was
-    /// installing one), the snapshot is right, because what is in it was committed, and they are dropped.
+    /// If they conflict with the snapshot or end before it, the node crashed during an installation. The snapshot is
+    /// committed, so the entries are discarded.
     pub(crate) fn recovered(snapshot: Option<&Snapshot>, entries: Vec<Entry>) -> Log {
         let mut log = Log::default();
         let first = entries.first().map_or(LogIndex(1), |entry| entry.index);
@@ -41,7 +40,7 @@ impl Log {
             if first == snapshot.index().next() {
                 (log.base_index, log.base_term) = (snapshot.index(), snapshot.term());
             } else if first > LogIndex(1) {
-                // What precedes the first entry is not known, so that one becomes the base.
+                // The term before the first entry is unknown, so that entry becomes the base.
                 let base = log.entries.pop_front();
                 log.ends.pop_front();
                 (log.base_index, log.base_term) = base.map_or_else(Default::default, |e| (e.index, e.term));
@@ -50,31 +49,31 @@ impl Log {
                 log.reset(snapshot.index(), snapshot.term());
             }
         }
-        log.handed_out = log.last_index();
+        log.issued = log.last_index();
         log
     }
 
-    /// Drops everything: a snapshot stands in the place of the log up to and including this position.
+    /// Discards all entries and sets the base to a snapshot's position.
     pub(crate) fn reset(&mut self, index: LogIndex, term: Term) {
         self.entries.clear();
         self.ends.clear();
         (self.base_index, self.base_term) = (index, term);
-        self.handed_out = index;
+        self.issued = index;
         self.dropped_from = None;
         self.reset_after = Some(index);
     }
 
-    /// Drops the entries up to and including `up_to`, which the log has and which were handed out.
+    /// Discards the entries up to and including `up_to`, which must have been issued.
     pub(crate) fn compact(&mut self, up_to: LogIndex) {
         let Some(term) = self.term_at(up_to) else { return };
-        assert!(up_to <= self.handed_out, "what is compacted must be on its way to the disk");
+        assert!(up_to <= self.issued, "compacted entries must have been issued for writing");
         let dropped = (up_to.0 - self.base_index.0) as usize;
         self.entries.drain(..dropped);
         self.ends.drain(..dropped);
         (self.base_index, self.base_term) = (up_to, term);
     }
 
-    /// The position before the first entry kept: everything up to it was committed.
+    /// Returns the position before the first retained entry. Everything up to it is committed.
     pub(crate) fn base_index(&self) -> LogIndex {
         self.base_index
     }
@@ -96,13 +95,14 @@ impl Log {
         if index == self.base_index { Some(self.base_term) } else { self.get(index).map(|entry| entry.term) }
     }
 
-    /// The largest index not above `index` whose term is not above `term`; the base if there is none.
+    /// Returns the largest index up to `index` whose term is at most `term`, or the base if there is none.
     pub(crate) fn last_at_or_below(&self, index: LogIndex, term: Term) -> LogIndex {
         let with_lower_term = self.entries.partition_point(|entry| entry.term <= term) as u64;
         LogIndex(self.base_index.0 + with_lower_term).min(index).max(self.base_index)
     }
 
-    /// Entries from `from` on: at most `max_entries`, and at most `max_bytes` of payload unless the first alone is larger.
+    /// Returns entries starting at `from`, limited by `max_entries` and `max_bytes` of payload. The first entry may
+    /// exceed `max_bytes`.
     pub(crate) fn slice(&self, from: LogIndex, max_entries: usize, max_bytes: usize) -> Vec<Entry> {
         let start = from.0.saturating_sub(self.base_index.0 + 1) as usize;
         let mut bytes = 0;
@@ -119,8 +119,8 @@ impl Log {
             .collect()
     }
 
-    /// The lowest index whose following entries up to `end` have at most `max_bytes` of payload; the base if all have. O(log
-    /// length).
+    /// Returns the lowest index, at least the base, such that the entries after it up to `end` have at most `max_bytes`
+    /// of payload. A binary search.
     pub(crate) fn start_of_tail(&self, end: LogIndex, max_bytes: u64) -> LogIndex {
         let count = (end.0.saturating_sub(self.base_index.0) as usize).min(self.ends.len());
         let Some(total) = count.checked_sub(1).map(|last| self.ends[last]) else { return self.base_index };
@@ -132,13 +132,13 @@ impl Log {
         LogIndex(self.base_index.0 + dropped + 1)
     }
 
-    /// See [`crate::fingerprint`]. What the sums of bytes began with is of no consequence.
+    /// See [`crate::fingerprint`]. The origin of `ends` does not affect behaviour.
     pub(crate) fn fingerprint(&self, hasher: &mut impl Hasher) {
-        let Log { base_index, base_term, entries, ends: _, handed_out, dropped_from, reset_after } = self;
-        (base_index, base_term, entries, handed_out, dropped_from, reset_after).hash(hasher);
+        let Log { base_index, base_term, entries, ends: _, issued, dropped_from, reset_after } = self;
+        (base_index, base_term, entries, issued, dropped_from, reset_after).hash(hasher);
     }
 
-    /// The entries after `index`, which is not below the base.
+    /// Iterates over the entries after `index`, which must be at least the base.
     pub(crate) fn after(&self, index: LogIndex) -> impl Iterator<Item = &Entry> {
         self.entries.iter().skip_while(move |entry| entry.index <= index)
     }
@@ -149,7 +149,7 @@ impl Log {
         index
     }
 
-    /// Adds entries; the first must follow the last one of the log.
+    /// Appends entries, which must continue the log without a gap.
     pub(crate) fn extend(&mut self, entries: impl IntoIterator<Item = Entry>) {
         for entry in entries {
             assert_eq!(entry.index, self.last_index().next(), "an entry must follow the one before it");
@@ -168,19 +168,19 @@ impl Log {
         let left = (from.0 - self.base_index.0 - 1) as usize;
         self.entries.truncate(left);
         self.ends.truncate(left);
-        if from <= self.handed_out {
-            self.handed_out = LogIndex(from.0 - 1);
+        if from <= self.issued {
+            self.issued = LogIndex(from.0 - 1);
             self.dropped_from = Some(self.dropped_from.map_or(from, |earlier| earlier.min(from)));
         }
     }
 
-    /// Moves what must be written since the last call into `batch`. O(entries moved).
-    pub(crate) fn hand_out(&mut self, batch: &mut PersistBatch) {
+    /// Moves the changes since the last call into `batch`. O(entries moved).
+    pub(crate) fn drain_into(&mut self, batch: &mut PersistBatch) {
         batch.reset_after = self.reset_after.take();
         batch.truncate_from = self.dropped_from.take();
-        if self.handed_out < self.last_index() {
-            batch.entries = self.slice(self.handed_out.next(), usize::MAX, usize::MAX);
-            self.handed_out = self.last_index();
+        if self.issued < self.last_index() {
+            batch.entries = self.slice(self.issued.next(), usize::MAX, usize::MAX);
+            self.issued = self.last_index();
         }
     }
 }
@@ -189,7 +189,7 @@ fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         Payload::Noop => 0,
         Payload::Command(command) => command.len(),
-        // An id and its place in a list or two, and an address.
+        // An estimate for each member's id and address.
         Payload::Membership(membership) => 64 * membership.members().len(),
     }
 }
@@ -208,9 +208,9 @@ mod tests {
         log
     }
 
-    fn handed_out(log: &mut Log) -> (Option<u64>, Vec<u64>) {
+    fn issued(log: &mut Log) -> (Option<u64>, Vec<u64>) {
         let mut batch = PersistBatch::default();
-        log.hand_out(&mut batch);
+        log.drain_into(&mut batch);
         (batch.truncate_from.map(|index| index.0), batch.entries.iter().map(|entry| entry.index.0).collect())
     }
 
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_keeps_both_limits_but_always_has_one_entry() {
+    fn slice_respects_both_limits_but_returns_at_least_one_entry() {
         let log = log_of(&[1; 10]);
         assert_eq!(log.slice(LogIndex(3), 2, 1000).len(), 2);
         assert_eq!(log.slice(LogIndex(3), 100, 12).len(), 3);
@@ -248,15 +248,15 @@ mod tests {
     }
 
     #[test]
-    fn the_tail_of_so_many_bytes_begins_at_the_same_place_however_the_log_came_about() {
+    fn start_of_tail_is_unaffected_by_truncation_and_compaction() {
         // Payloads of 0, 1, 2, … bytes, at indexes 1, 2, 3, …
         let payload = |bytes: u64| Payload::Command(Bytes::from(vec![0; bytes as usize]));
         let mut log = log_of(&[]);
         (0..9).for_each(|bytes| _ = log.append(Term(1), payload(bytes)));
-        handed_out(&mut log);
+        issued(&mut log);
         log.truncate_from(LogIndex(8));
         (7..9).for_each(|bytes| _ = log.append(Term(1), payload(bytes)));
-        handed_out(&mut log);
+        issued(&mut log);
         for base in 0..9 {
             log.compact(LogIndex(base));
             for end in base..=9 {
@@ -271,23 +271,23 @@ mod tests {
     }
 
     #[test]
-    fn what_is_dropped_before_it_was_handed_out_is_never_mentioned() {
+    fn truncating_unissued_entries_writes_nothing() {
         let mut log = log_of(&[1, 1]);
-        assert_eq!(handed_out(&mut log), (None, vec![1, 2]));
+        assert_eq!(issued(&mut log), (None, vec![1, 2]));
         log.append(Term(1), Payload::Noop);
         log.truncate_from(LogIndex(3));
-        assert_eq!(handed_out(&mut log), (None, vec![]));
+        assert_eq!(issued(&mut log), (None, vec![]));
     }
 
     #[test]
-    fn what_was_handed_out_and_dropped_is_truncated_from_the_lowest_place() {
+    fn repeated_truncations_are_issued_from_the_lowest_index() {
         let mut log = log_of(&[1, 1, 1]);
-        handed_out(&mut log);
+        issued(&mut log);
         log.truncate_from(LogIndex(3));
         log.append(Term(2), Payload::Noop);
         log.truncate_from(LogIndex(2));
         log.append(Term(3), Payload::Noop);
-        assert_eq!(handed_out(&mut log), (Some(2), vec![2]));
-        assert_eq!(handed_out(&mut log), (None, vec![]));
+        assert_eq!(issued(&mut log), (Some(2), vec![2]));
+        assert_eq!(issued(&mut log), (None, vec![]));
     }
 }

@@ -1,21 +1,19 @@
-//! Who belongs to the cluster: the configuration, and the changes of it (thesis, chapter 4). Which one is in effect:
-//! `configurations`.
+//! Cluster configurations and membership changes (thesis, chapter 4). `configurations` tracks which one is active.
 //!
-//! A configuration is the payload of an entry and holds everything, so that nobody needs an earlier one to understand it. It
-//! is in effect from the moment in which its entry is in the log, committed or not, and no longer when that entry is dropped
-//! (thesis 4.1); after a restart it is found in the log again. Two kinds of change:
+//! Each configuration entry is self-contained. It takes effect when it is appended, committed or not, and is rolled
+//! back if the entry is truncated (thesis 4.1). There are two kinds of change:
 //!
-//! - of one member at a time: majorities of two configurations that differ in one voter always share a node (thesis 4.1);
-//! - of any number, by way of a *joint* configuration: until it is left, everything needs a majority of the old voters and
-//!   a majority of the new ones (thesis 4.3). The leader leaves it by itself as soon as it is committed.
+//! - single-server: majorities of two configurations that differ in one voter always overlap (thesis 4.1);
+//! - joint consensus, for any number of nodes: decisions need majorities of both the old and the new voters (thesis
+//!   4.3). The leader leaves the joint configuration as soon as it is committed.
 //!
-//! # Ids are never used twice
+//! # Ids are never reused
 //!
-//! [`Membership::last_id`] only grows, and a new member needs an id above it. A node that comes back with an emptied disk
-//! under an old id would be taken for what it was: an acknowledgement of its earlier self, late on the way, would count for
-//! entries that it no longer has. Under a new id it begins as a learner, without a vote, with nothing said in its name.
+//! [`Membership::last_id`] only grows, and a new member needs a higher id. If a wiped node rejoined under its old id, a
+//! delayed acknowledgement from before the wipe would count for entries that it no longer has. Under a new id it starts
+//! as a learner with no such history.
 //!
-//! Complexity: a change costs O(members); asking costs O(log members).
+//! Complexity: O(members) per change, O(log members) per lookup.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,52 +23,51 @@ use thiserror::Error;
 
 use crate::types::{LogIndex, NodeId};
 
-/// A configuration of the cluster. All lists are in ascending order, without duplicates.
+/// A cluster configuration. All lists are sorted and free of duplicates.
 ///
-/// Without voters it is that of a node which does not know its cluster yet: it votes for nobody, never campaigns, and waits
-/// for a leader's appends.
+/// A joining node has an empty configuration: it neither votes nor campaigns, and waits for a leader's appends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Membership {
-    /// Of these a majority has to agree.
+    /// The voting members.
     pub voters: Vec<NodeId>,
-    /// In a joint configuration: the voters before, of whom a majority has to agree as well. Otherwise empty.
+    /// The old voters of a joint configuration, of whom a majority must also agree. Otherwise empty.
     pub outgoing: Vec<NodeId>,
-    /// Receive the log and have no vote.
+    /// Non-voting members, which only receive the log.
     pub learners: Vec<NodeId>,
-    /// Those of `outgoing` that become learners when the joint configuration is left.
+    /// The members of `outgoing` that become learners after the joint configuration.
     pub learners_next: Vec<NodeId>,
-    /// The highest id that ever was a member's.
+    /// The highest id ever used.
     pub last_id: NodeId,
-    /// Where members are reached, as far as it was told: opaque here, for the driver and its clients.
+    /// Known addresses of the members. Opaque to the core.
     pub addresses: BTreeMap<NodeId, String>,
 }
 
-/// A change of the configuration that a client asks for.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// A requested membership change.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// A new member that receives the log and has no vote. Its id must be above [`Membership::last_id`]; it is reached at `address`.
+    /// Adds a learner. Its id must be above [`Membership::last_id`].
     AddLearner { id: NodeId, address: String },
-    /// A learner gets a vote. Refused while it lags.
+    /// Promotes a learner to voter. Refused while it lags.
     Promote { id: NodeId },
-    /// A member, voter or learner, is one no more.
+    /// Removes a voter or learner.
     Remove { id: NodeId },
-    /// Several of these at once, by way of a joint configuration; `demote` are voters that become learners. The change ends when the joint
+    /// Makes several changes through joint consensus; `demote` turns voters into learners. Completes when the joint
     /// configuration has been left.
     Joint { promote: Vec<NodeId>, remove: Vec<NodeId>, demote: Vec<NodeId> },
 }
 
 /// Why a change was refused; nothing was appended.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ChangeRefusal {
-    /// One at a time.
+    /// Only one change may be in progress.
     #[error("another change of the membership is not finished")]
     InProgress,
-    /// Two leaders in a row could otherwise count by configurations whose majorities do not meet (Ongaro, raft-dev, 2015).
+    /// Consecutive leaders could otherwise use configurations with disjoint majorities (Ongaro, raft-dev, 2015).
     #[error("the leader has not committed an entry of its term yet")]
     TermNotEstablished,
-    /// Ids are never used twice.
+    /// Ids are never reused.
     #[error("id {id} is or may have been in use: a new member needs one above {last}")]
     IdUsed { id: NodeId, last: NodeId },
     /// There is no such member.
@@ -82,19 +79,19 @@ pub enum ChangeRefusal {
     /// Only a voter can be demoted or lead.
     #[error("node {0} is not a voter")]
     NotAVoter(NodeId),
-    /// With its vote the cluster would wait for it.
+    /// Promoting a lagging learner could stall commits.
     #[error("node {id} lags: it has {matched} of {commit} committed entries, or does not answer")]
     Lags { id: NodeId, matched: LogIndex, commit: LogIndex },
-    /// A cluster without voters is none.
+    /// The change would remove the last voter.
     #[error("at least one voter must remain")]
     NoVoterLeft,
-    /// Nothing would change, or a node is to become two things.
+    /// The change is empty, or names a node twice.
     #[error("the change names no node, or one node twice")]
     Ambiguous,
 }
 
 impl Membership {
-    /// The configuration with these voters and nobody else.
+    /// Returns the configuration that has only these voters.
     pub fn of_voters(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         let mut voters: Vec<NodeId> = voters.into_iter().collect();
         voters.sort_unstable();
@@ -103,39 +100,39 @@ impl Membership {
         Membership { voters, last_id, ..Membership::default() }
     }
 
-    /// The same, with the places where members are reached; those of others are left out.
+    /// Sets the members' addresses. Addresses of non-members are ignored.
     #[must_use]
     pub fn with_addresses(mut self, addresses: impl IntoIterator<Item = (NodeId, String)>) -> Membership {
         self.addresses = addresses.into_iter().filter(|(id, _)| self.contains(*id)).collect();
         self
     }
 
-    /// Whether it is that of a node that does not know its cluster.
+    /// Returns whether there are no voters, as on a node that has not joined a cluster yet.
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty()
     }
 
-    /// Whether it is on the way from one set of voters to another.
+    /// Returns whether this is a joint configuration.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Whether `id` has a vote, in either half of a joint configuration.
+    /// Returns whether `id` is a voter, in either half of a joint configuration.
     pub fn is_voter(&self, id: NodeId) -> bool {
         self.voters.binary_search(&id).is_ok() || self.outgoing.binary_search(&id).is_ok()
     }
 
-    /// Whether `id` receives the log without a vote.
+    /// Returns whether `id` is a learner.
     pub fn is_learner(&self, id: NodeId) -> bool {
         self.learners.binary_search(&id).is_ok()
     }
 
-    /// Whether `id` receives the log.
+    /// Returns whether `id` is a voter or learner.
     pub fn contains(&self, id: NodeId) -> bool {
         self.is_voter(id) || self.is_learner(id)
     }
 
-    /// All members, in ascending order.
+    /// Returns all members, sorted.
     pub fn members(&self) -> Vec<NodeId> {
         let mut members = [&self.voters[..], &self.outgoing, &self.learners].concat();
         members.sort_unstable();
@@ -143,7 +140,7 @@ impl Membership {
         members
     }
 
-    /// What is wrong with it, if anything: for what comes from outside.
+    /// Validates a configuration from an untrusted source.
     pub fn check(&self) -> Result<(), &'static str> {
         let lists = [&self.voters, &self.outgoing, &self.learners, &self.learners_next];
         if lists.iter().any(|list| list.first() == Some(&NodeId(0))) {
@@ -156,32 +153,31 @@ impl Membership {
             return Err("a configuration with members needs voters");
         }
         if self.learners.iter().any(|id| self.is_voter(*id)) {
-            return Err("a learner has no vote");
+            return Err("a learner cannot also be a voter");
         }
         if !self.learners_next.iter().all(|id| self.outgoing.contains(id) && !self.voters.contains(id)) {
             return Err("only an outgoing voter can be about to become a learner");
         }
         if self.members().last().is_some_and(|id| *id > self.last_id) {
-            return Err("a member's id is above the highest that ever was in use");
+            return Err("a member's id exceeds the highest id ever used");
         }
         Ok(())
     }
 
-    /// The configuration that `change` leads to, joint if it is a joint one. `reuses_ids` leaves out the rule that ids are
-    /// never used twice (a defect).
+    /// Returns the configuration after `change`. `reuses_ids` is a defect that allows an id to be reused.
     pub(crate) fn changed(&self, change: &Change, reuses_ids: bool) -> Result<Membership, ChangeRefusal> {
         match change {
             Change::AddLearner { id, address } => self.with_learner(*id, address, reuses_ids),
             Change::Promote { id } => {
                 let mut next = self.clone();
                 next.promote(*id)?;
-                Ok(next.tidied())
+                Ok(next.without_stale_addresses())
             }
             Change::Remove { id } => {
                 let mut next = self.clone();
                 next.remove(*id)?;
                 next.has_voters()?;
-                Ok(next.tidied())
+                Ok(next.without_stale_addresses())
             }
             Change::Joint { promote, remove, demote } => self.joint(promote, remove, demote),
         }
@@ -223,17 +219,17 @@ impl Membership {
         }
         next.has_voters()?;
         next.outgoing.clone_from(&self.voters);
-        Ok(next.tidied())
+        Ok(next.without_stale_addresses())
     }
 
-    /// The configuration after this joint one.
+    /// Returns the configuration that follows this joint one.
     pub(crate) fn after_joint(&self) -> Membership {
         let mut next = self.clone();
         next.outgoing.clear();
         for id in std::mem::take(&mut next.learners_next) {
             insert(&mut next.learners, id);
         }
-        next.tidied()
+        next.without_stale_addresses()
     }
 
     fn promote(&mut self, id: NodeId) -> Result<(), ChangeRefusal> {
@@ -253,8 +249,8 @@ impl Membership {
         if self.voters.is_empty() { Err(ChangeRefusal::NoVoterLeft) } else { Ok(()) }
     }
 
-    /// Without the addresses of those who are not members.
-    fn tidied(mut self) -> Membership {
+    /// Drops the addresses of non-members.
+    fn without_stale_addresses(mut self) -> Membership {
         let members = self.members();
         self.addresses.retain(|id, _| members.binary_search(id).is_ok());
         self
@@ -262,7 +258,7 @@ impl Membership {
 }
 
 impl fmt::Display for Membership {
-    /// `voters 1 2 3`, then `outgoing …`, `learners …`, `learners next …` as far as there are any.
+    /// Formats as `voters 1 2 3`, followed by the non-empty ones of `outgoing`, `learners` and `learners next`.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lists = [
             ("voters", &self.voters),
@@ -287,7 +283,7 @@ fn insert(list: &mut Vec<NodeId>, id: NodeId) {
     }
 }
 
-/// Takes `id` out; whether it was there.
+/// Removes `id` and returns whether it was present.
 fn take(list: &mut Vec<NodeId>, id: NodeId) -> bool {
     list.binary_search(&id).map(|position| list.remove(position)).is_ok()
 }
@@ -325,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn one_voter_more_or_one_less_is_a_change_of_its_own() {
+    fn single_server_changes_promote_or_remove_one_node() {
         let mut membership = of(&[1, 2]);
         insert(&mut membership.learners, NodeId(3));
         membership.last_id = NodeId(3);
@@ -339,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joint_change_keeps_the_old_voters_beside_the_new_and_then_lets_them_go() {
+    fn joint_change_keeps_the_old_voters_until_it_is_left() {
         let mut membership = of(&[1, 2, 3]);
         membership.learners = ids(&[4, 5]);
         membership.last_id = NodeId(5);
@@ -353,15 +349,15 @@ mod tests {
         assert_eq!(changed(&membership, change.clone()), Ok(during));
         let after = membership.changed(&change, false).unwrap().after_joint();
         assert_eq!((after.to_string(), after.check()), ("voters 3 4 5, learners 2".to_owned(), Ok(())));
-        for nonsense in [joint(&[], &[], &[]), joint(&[4], &[4], &[]), joint(&[4, 4], &[], &[])] {
-            assert_eq!(changed(&membership, nonsense), Err(ChangeRefusal::Ambiguous));
+        for invalid in [joint(&[], &[], &[]), joint(&[4], &[4], &[]), joint(&[4, 4], &[], &[])] {
+            assert_eq!(changed(&membership, invalid), Err(ChangeRefusal::Ambiguous));
         }
         let no_voter = joint(&[], &[1, 2], &[3]);
         assert_eq!(changed(&membership, no_voter), Err(ChangeRefusal::NoVoterLeft));
     }
 
     #[test]
-    fn an_invalid_configuration_is_distinguished_from_a_valid_one() {
+    fn check_rejects_invalid_configurations() {
         let good = of(&[1, 2, 3]);
         let bad = [
             Membership { voters: ids(&[0, 1]), ..good.clone() },

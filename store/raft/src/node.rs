@@ -1,8 +1,8 @@
-//! The node: its state, its entry points, and the order in which a step is finished.
+//! Node state and entry points.
 //!
-//! A step handles one input (or several, [`Node::step_all`]) and then, once, does what follows from the new state: appends to
-//! followers, one batch for the disk, entries for the state machine, answers to reads. What is sent before the batch is
-//! handed out never promises anything that the batch contains (see `durability`).
+//! A step handles one input, or several with [`Node::step_all`], and then acts once on the new state: it sends appends,
+//! issues one disk batch, delivers committed entries and releases reads. Messages sent before the batch never depend on
+//! it (see `durability`).
 
 use std::collections::VecDeque;
 use std::mem;
@@ -25,10 +25,10 @@ use crate::types::{
     Snapshot, Status, Term, Token,
 };
 
-/// Positions from here on are taken for nonsense: no cluster gets there, and adding to them must never overflow.
+/// Indexes from here on are rejected as malformed. No cluster reaches them, and the margin prevents overflow.
 pub(crate) const INDEX_LIMIT: LogIndex = LogIndex(1 << 62);
 
-/// One server's part in Raft. See the crate's documentation.
+/// The Raft state machine of one server. See the crate documentation.
 #[derive(Clone, Debug)]
 pub struct Node {
     pub(crate) config: Config,
@@ -39,26 +39,26 @@ pub struct Node {
     pub(crate) leader: Option<NodeId>,
     pub(crate) leader_contact_ms: Option<u64>,
     pub(crate) election_deadline_ms: u64,
-    /// What the randomised waiting times are computed from, in millionths; see `Node::draw_luck`.
-    pub(crate) luck_ppm: u32,
+    /// The election jitter; see `Node::draw_jitter`.
+    pub(crate) jitter_ppm: u32,
     pub(crate) log: Log,
     pub(crate) durability: Durability,
     pub(crate) acceptance: Acceptance,
     pub(crate) snapshot: Option<Snapshot>,
     /// The snapshot that is being received.
     pub(crate) incoming: Option<Incoming>,
-    /// The driver was told that it may drop the snapshots below this one.
+    /// The driver has been told that it may drop snapshots below this index.
     pub(crate) snapshots_needed_from: LogIndex,
     pub(crate) commit: LogIndex,
-    pub(crate) handed_to_apply: LogIndex,
+    pub(crate) delivered: LogIndex,
     pub(crate) applied: LogIndex,
     pub(crate) pending: VecDeque<PendingProposal>,
     pub(crate) reads: ReadQueue,
     pub(crate) follower_reads: FollowerReads,
     pub(crate) transfer: Option<Transfer>,
-    /// Elections in a row that this node could not win.
-    pub(crate) fruitless_campaigns: u32,
-    /// It was told so, and has heard from no leader since: it does not campaign.
+    /// Consecutive campaigns without finding a leader.
+    pub(crate) failed_campaigns: u32,
+    /// Set by a `Removed` message and cleared by contact with a leader. Suppresses campaigning.
     pub(crate) was_removed: bool,
     pub(crate) effects: Vec<Effect>,
     pub(crate) announced: (Term, Role, Option<NodeId>),
@@ -66,7 +66,7 @@ pub struct Node {
     pub(crate) halted: bool,
 }
 
-/// The role, with what only that role has.
+/// The role, with its role-specific state.
 #[derive(Clone, Debug)]
 pub(crate) enum RoleState {
     Follower,
@@ -75,7 +75,7 @@ pub(crate) enum RoleState {
     Leader(Leadership),
 }
 
-/// A proposal made here whose entry is not yet handed to the state machine.
+/// A local proposal whose entry has not been delivered to the state machine.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct PendingProposal {
     pub(crate) index: LogIndex,
@@ -83,12 +83,12 @@ pub(crate) struct PendingProposal {
     pub(crate) token: Token,
 }
 
-/// An invariant is broken and no defect excuses it: the node does nothing any more.
+/// An invariant was violated with no defect enabled, so the node has stopped.
 #[derive(Debug)]
 pub(crate) struct Halted;
 
 impl Node {
-    /// A node that starts, or restarts from what was durable, at `now_ms` of the driver's clock.
+    /// Creates a node from its recovered state. `now_ms` is the driver's current time.
     pub fn new(config: Config, recovered: Recovered, now_ms: u64) -> Result<Node, StartError> {
         check_config(&config)?;
         check_recovered(&recovered)?;
@@ -104,7 +104,7 @@ impl Node {
         if config.defects.has(Defect::VoteNotPersisted) {
             hard_state = HardState::default();
         } else if term_was_lost {
-            // A batch of which only entries reached the disk. Nothing was promised in that term, so no vote was given.
+            // A torn batch persisted entries but not their term. No message was sent in that term, so no vote was cast.
             hard_state = HardState { term: log.last_term(), voted_for: None };
         }
         let mut node = Node {
@@ -116,7 +116,7 @@ impl Node {
             leader: None,
             leader_contact_ms: None,
             election_deadline_ms: now_ms,
-            luck_ppm: 0,
+            jitter_ppm: 0,
             durability: Durability::recovered(log.last_index()),
             log,
             acceptance: Acceptance::default(),
@@ -124,24 +124,24 @@ impl Node {
             snapshot,
             incoming: None,
             commit: applied,
-            handed_to_apply: applied,
+            delivered: applied,
             applied,
             pending: VecDeque::new(),
             reads: ReadQueue::default(),
             follower_reads: FollowerReads::default(),
             transfer: None,
-            fruitless_campaigns: 0,
+            failed_campaigns: 0,
             was_removed: false,
             effects: Vec::new(),
             announced: (hard_state.term, Role::Follower, None),
             halted: false,
             config,
         };
-        node.settle_membership();
+        node.update_membership();
         if node.has_leases() && node.hard_state.term > Term(0) {
-            node.leader_contact_ms = Some(now_ms); // It may have heard from a leader just before it went down.
+            node.leader_contact_ms = Some(now_ms); // It may have granted a lease just before it crashed.
         }
-        node.draw_luck();
+        node.draw_jitter();
         node.reset_election_deadline();
         if term_was_lost {
             node.hard_state_changed();
@@ -149,15 +149,17 @@ impl Node {
         Ok(node)
     }
 
-    /// Handles one input and appends what follows from it to `effects`. O(1) amortised; see the crate's documentation.
+    /// Handles one input and appends the resulting effects to `effects`. See the crate documentation for the
+    /// complexity.
     ///
-    /// After [`Effect::InvariantBroken`] without defects the node refuses proposals and reads and ignores everything else.
+    /// After an [`Effect::InvariantBroken`] with no defect enabled, the node refuses all requests and ignores other
+    /// inputs.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
         self.step_all([input], effects);
     }
 
-    /// Handles several inputs as one step: what follows from all of them is one batch for the disk and as few messages as
-    /// the limits allow. Equal to stepping through them in every promise made, cheaper under load.
+    /// Handles several inputs as one step. The guarantees are those of [`Node::step`], but the disk writes form one
+    /// batch and messages are coalesced.
     pub fn step_all(&mut self, inputs: impl IntoIterator<Item = Input>, effects: &mut Vec<Effect>) {
         mem::swap(&mut self.effects, effects);
         let mut inputs = inputs.into_iter();
@@ -172,7 +174,7 @@ impl Node {
         mem::swap(&mut self.effects, effects);
     }
 
-    /// A look at the node.
+    /// Returns a summary of the node's state.
     pub fn status(&self) -> Status {
         Status {
             id: self.config.id,
@@ -187,18 +189,17 @@ impl Node {
         }
     }
 
-    /// The term of an entry of the log, or of the last one that its snapshot contains; `None` if it has neither.
+    /// Returns the term at `index`, or `None` if that is beyond the log or before its compacted base.
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         self.log.term_at(index)
     }
 
-    /// The entry at `index`, if the log in memory has it. For tools and tests: what is durable or committed is another
-    /// matter.
+    /// Returns the in-memory entry at `index`, which need not be durable or committed. For tools and tests.
     pub fn entry(&self, index: LogIndex) -> Option<&Entry> {
         self.log.get(index)
     }
 
-    /// The hard state in memory, for tools and tests.
+    /// Returns the in-memory hard state. For tools and tests.
     pub fn hard_state(&self) -> HardState {
         self.hard_state
     }
@@ -238,8 +239,8 @@ impl Node {
         self.continue_transfer();
         self.announce();
         self.replicate();
-        self.ask_leader();
-        self.hand_out_batch();
+        self.request_read_index();
+        self.issue_batch();
         self.apply_committed();
         self.answer_reads();
         self.answer_follower_reads();
@@ -260,13 +261,12 @@ impl Node {
         }
     }
 
-    /// An invariant does not hold. With a defect switched on, goes on as a system without the assertion would.
-    pub(crate) fn broken(&mut self, what: String) -> Result<(), Halted> {
+    /// Reports a violated invariant and halts. With a defect enabled, continues as if the assertion did not exist.
+    pub(crate) fn invariant_violated(&mut self, what: String) -> Result<(), Halted> {
         self.effects.push(Effect::InvariantBroken { what });
         if self.config.defects.is_empty() { Err(Halted) } else { Ok(()) }
     }
 
-    /// A proposal, read, change or transfer ends without having been carried out, as far as this node knows.
     pub(crate) fn refuse(&mut self, token: Token, reason: RefusalReason) {
         self.effects.push(Effect::Refused { token, reason });
     }
@@ -281,18 +281,18 @@ impl Node {
         }
     }
 
-    /// The configuration in effect: the newest in the log, committed or not.
+    /// Returns the active configuration: the newest in the log, committed or not.
     pub fn membership(&self) -> &Membership {
         self.configurations.current()
     }
 
-    /// The index of its entry; 0 (or the end of a snapshot): it is from before the entries that are kept.
+    /// Returns the log index of the active configuration; 0 or the snapshot's index if it predates the recovered
+    /// entries.
     pub fn membership_index(&self) -> LogIndex {
         self.configurations.current_index()
     }
 
-    /// The configuration that was in effect when the entry at `index` was applied; not to be asked for what is older than the
-    /// last index applied.
+    /// Returns the configuration active at `index`, which must be at least the applied index.
     pub fn membership_at(&self, index: LogIndex) -> &Membership {
         self.configurations.at(index)
     }

@@ -1,25 +1,29 @@
-//! What a leader knows of one follower: where the logs agree, what is on its way, when it was last heard from.
+//! The leader's replication state for one follower.
 //!
-//! Three states. *Probing*: the place where the logs agree is not known (a new leader, after a rejection, after silence); the
-//! leader asks with an append without entries, one at a time, until an answer names it. *Streaming*: it is known; entries
-//! are sent optimistically ahead of the acknowledgements, at most a window of messages. *Installing*: what the follower needs
-//! next is no longer in the log; it is sent a snapshot (`snapshot_transfer`), until it acknowledges anything that the log still has.
-//! That need not be this snapshot: an earlier leader's may have arrived (etcd-io/raft, pull request 110, tells what comes of
-//! insisting).
+//! There are three states:
 //!
-//! No timer resends anything: every heartbeat names the place before the next entry to be sent, so a follower that lost a
-//! message on the way refuses the next heartbeat, and the leader probes and streams again from where the logs agree.
+//! - *Probing*: the match index is unknown, after an election, a rejection or a silence. The leader sends one empty
+//!   append at a time until a reply establishes it.
+//! - *Streaming*: the leader pipelines entries, up to a window of unacknowledged messages.
+//! - *Installing*: the follower needs compacted entries and is sent a snapshot (`snapshot_transfer`), until it
+//!   acknowledges any index that the log still has. That may come from an earlier leader's snapshot; etcd-io/raft pull
+//!   request 110 shows the stall caused by insisting on this one.
 //!
-//! # Followers that lose what they acknowledged
+//! There is no retransmission timer. Each heartbeat names the entry before the next one to send, so a follower that
+//! missed a message rejects it, and the leader probes again.
 //!
-//! Raft forbids it, and a disk that is emptied or replaced does it all the same. A rejection at or below `matched` is either
-//! old news, delayed on the way, or its proof; rounds tell which. An append is never sent from before `matched`, so one that
-//! was sent in a later round than the one in which `matched` was learnt, and is refused there, was refused by a log that is
-//! shorter than it was. (A refusal for being of an old term names round 0 and proves nothing.) Then `matched` counts for nothing any more, neither for commits (it would make a majority of copies
-//! that are not there) nor as the place from which to send (the follower would refuse it for ever), and neither does anything
-//! that was acknowledged up to that round. What this does not fix is in `docs/decisions/004-lost-logs.md`.
+//! # Followers that lose acknowledged entries
 //!
-//! Complexity: O(1) amortised per message.
+//! Raft forbids this, but a wiped or replaced disk causes it. A rejection at or below `matched` is either delayed or
+//! proof of such a loss, and its round tells which. The leader never sends an append from before `matched`, so a
+//! rejection from a later round than the one in which `matched` was learned means that the follower's log has shrunk.
+//! (A stale-term rejection carries round 0 and proves nothing.)
+//!
+//! The leader then resets `matched`, which would otherwise count a missing copy towards a quorum and make the follower
+//! reject every append. It also distrusts all acknowledgements up to the current round.
+//! `docs/decisions/004-lost-logs.md` lists the remaining risks.
+//!
+//! Complexity: O(1) amortized per message.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -32,43 +36,46 @@ use crate::types::{AppendRejection, LogIndex, Snapshot};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Progress {
-    /// The logs agree up to here, durably at the follower.
+    /// The logs match up to this index, which is durable on the follower.
     pub(crate) matched: LogIndex,
     pub(crate) next: LogIndex,
-    /// When the follower last answered in this term.
+    /// Time of the follower's last reply in this term.
     pub(crate) contact_ms: u64,
     /// The newest round that the follower has answered.
     pub(crate) answered_round: u64,
-    /// The leader's round when `matched` was learnt.
+    /// The leader's round when `matched` last advanced.
     matched_in_round: u64,
-    /// Acknowledgements of earlier rounds come from a log that is lost.
+    /// Acknowledgements of earlier rounds may refer to a lost log.
     trusted_from_round: u64,
     state: State,
-    /// It was sent a snapshot and has not caught up since: what it needs next stays in the log.
+    /// Whether the follower is still catching up after a snapshot, so that the entries it needs must be retained.
     is_catching_up: bool,
 }
 
-/// When an answer was asked for, and when it is handled, counted in the leader's rounds.
+/// The rounds in which a reply was requested and is handled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rounds {
-    /// The round of the append that is answered.
+    /// The round that the reply echoes.
     pub(crate) answered: u64,
-    /// The leader's round now.
-    pub(crate) present: u64,
+    /// The leader's current round.
+    pub(crate) current: u64,
 }
 
 #[derive(Clone, Debug, Hash)]
 enum State {
-    /// `ask` is false while the answer to a probe is awaited.
-    Probing { ask: bool },
-    /// The last index of each message that is on its way, oldest first.
-    Streaming { inflight: VecDeque<LogIndex> },
-    /// A snapshot is on its way.
+    /// `ask` is false while a probe is in flight.
+    Probing {
+        ask: bool,
+    },
+    /// The last index of each in-flight message, oldest first.
+    Streaming {
+        inflight: VecDeque<LogIndex>,
+    },
     Installing(Transfer),
 }
 
 impl Progress {
-    /// Nothing is known but where to ask first.
+    /// Returns the initial state, which probes just before `next`.
     pub(crate) fn probing(next: LogIndex, now_ms: u64) -> Progress {
         let state = State::Probing { ask: true };
         Progress {
@@ -83,12 +90,11 @@ impl Progress {
         }
     }
 
-    /// Whether entries may be sent now.
     pub(crate) fn may_send_entries(&self, max_inflight: usize) -> bool {
         matches!(&self.state, State::Streaming { inflight } if inflight.len() < max_inflight)
     }
 
-    /// Whether a probe should go out without waiting for a heartbeat; asking it marks it as sent.
+    /// Returns whether to probe without waiting for a heartbeat, and marks the probe as sent.
     pub(crate) fn take_probe(&mut self) -> bool {
         match &mut self.state {
             State::Probing { ask } => std::mem::take(ask),
@@ -110,9 +116,9 @@ impl Progress {
         }
     }
 
-    /// From where on the log is to be kept for this follower: what follows the snapshot that it is being sent, or was, until it has
-    /// caught up. Otherwise the next snapshot, taken while this one was on its way, would be the next thing that it needs, and
-    /// under load so for ever.
+    /// Returns the index after which the log must be retained while this follower installs a snapshot and catches up.
+    /// Without this, a busy leader would compact past each snapshot during its transfer, and the follower would never
+    /// catch up.
     pub(crate) fn held_from(&self) -> Option<LogIndex> {
         match &self.state {
             State::Installing(transfer) => Some(transfer.snapshot.index()),
@@ -120,8 +126,9 @@ impl Progress {
         }
     }
 
-    /// Begins to send `snapshot` if the log no longer has what the follower needs next, also instead of one that cannot be read.
-    pub(crate) fn needs(&mut self, snapshot: &Snapshot, log: &Log) {
+    /// Starts sending `snapshot` if the follower's next entry is compacted. Also replaces a transfer whose snapshot is
+    /// unreadable.
+    pub(crate) fn install_if_needed(&mut self, snapshot: &Snapshot, log: &Log) {
         let is_missing = log.term_at(LogIndex(self.next.0 - 1)).is_none();
         let is_free = match &self.state {
             State::Installing(transfer) => transfer.is_replaced_by(snapshot),
@@ -144,14 +151,14 @@ impl Progress {
         self.answered_round = self.answered_round.max(round);
     }
 
-    /// The logs agree up to `matched`, says the answer to an append of `rounds.answered`. Returns whether that was news.
+    /// Handles an acknowledgement up to `matched`. Returns whether the match index advanced.
     pub(crate) fn accepted(&mut self, matched: LogIndex, rounds: Rounds, log: &Log) -> bool {
         if rounds.answered < self.trusted_from_round {
             return false;
         }
-        let is_news = matched > self.matched;
-        if is_news {
-            self.matched_in_round = rounds.present;
+        let is_new = matched > self.matched;
+        if is_new {
+            self.matched_in_round = rounds.current;
         }
         self.matched = self.matched.max(matched);
         match &mut self.state {
@@ -168,20 +175,21 @@ impl Progress {
                 self.is_catching_up = true;
                 self.state = State::Streaming { inflight: VecDeque::new() };
             }
-            // It has all of the snapshot, and the log has gone beyond it meanwhile: a newer one is needed.
+            // The follower has the snapshot, but the log was compacted past it: it needs a newer one.
             State::Installing(transfer) if self.matched >= transfer.snapshot.index() => {
                 self.probe_after(self.matched);
             }
             State::Installing(_) => {}
         }
         self.is_catching_up &= self.matched < log.last_index();
-        is_news
+        is_new
     }
 
-    /// The logs differ at `rejection.rejected`. Goes back by whole terms (paper, end of section 5.3; the hint is read as
-    /// etcd reads it: the follower's part above the hint cannot agree, nor can the leader's part of a higher term).
+    /// Handles a rejection by backtracking whole terms (paper, end of 5.3). As in etcd, neither the follower's entries
+    /// above the hint nor the leader's entries with a higher term can match.
     ///
-    /// Returns what was acknowledged before, if this proves that the follower has lost it; see the module.
+    /// Returns the former match index if the rejection proves that the follower lost entries; see the module
+    /// documentation.
     pub(crate) fn rejected(
         &mut self,
         rejection: AppendRejection,
@@ -196,7 +204,7 @@ impl Progress {
             _ if lost.is_some() => rounds.answered <= self.matched_in_round,
             State::Probing { .. } => rejection.rejected.next() != self.next,
             State::Streaming { .. } => false,
-            // What it is about was sent before the snapshot.
+            // The rejected append predates the snapshot transfer.
             State::Installing(_) => true,
         };
         if is_stale {
@@ -204,12 +212,12 @@ impl Progress {
         }
         if lost.is_some() {
             self.matched = LogIndex(0);
-            self.trusted_from_round = rounds.present + 1;
+            self.trusted_from_round = rounds.current + 1;
             self.is_catching_up = false;
         }
         let before_rejected = LogIndex(rejection.rejected.0 - 1);
         let candidate = if rejection.hint_index < log.base_index() {
-            rejection.hint_index // which is gone from the log: a snapshot will be sent
+            rejection.hint_index // Compacted, so a snapshot will be sent.
         } else {
             log.last_at_or_below(rejection.hint_index, rejection.hint_term)
         };
@@ -217,7 +225,7 @@ impl Progress {
         lost
     }
 
-    /// The follower was silent for too long: forget what was on its way.
+    /// Forgets the in-flight messages of a follower that has been silent for too long.
     pub(crate) fn became_unreachable(&mut self) {
         self.is_catching_up = false;
         if !matches!(self.state, State::Probing { .. }) {
@@ -252,16 +260,16 @@ mod tests {
     use crate::membership::Membership;
     use crate::types::{Entry, NodeId, Payload, SnapshotPoint, Term};
 
-    fn in_round(answered: u64, present: u64) -> Rounds {
-        Rounds { answered, present }
+    fn in_round(answered: u64, current: u64) -> Rounds {
+        Rounds { answered, current }
     }
 
-    fn refusal_at(index: u64) -> AppendRejection {
+    fn rejection_at(index: u64) -> AppendRejection {
         AppendRejection { rejected: LogIndex(index), hint_index: LogIndex(0), hint_term: Term(0) }
     }
 
     #[test]
-    fn only_a_refusal_of_a_later_round_proves_a_loss_and_invalidates_older_acknowledgements() {
+    fn only_a_rejection_from_a_later_round_proves_a_lost_log() {
         let entry = |index| Entry { term: Term(1), index: LogIndex(index), payload: Payload::Noop };
         let log = Log::recovered(None, (1..=9).map(entry).collect());
         for is_probing in [false, true] {
@@ -271,10 +279,10 @@ mod tests {
                 progress.became_unreachable();
             }
             for delayed in 1..=3 {
-                assert_eq!(progress.rejected(refusal_at(5), in_round(delayed, 4), &log), None);
+                assert_eq!(progress.rejected(rejection_at(5), in_round(delayed, 4), &log), None);
             }
             assert_eq!((progress.matched, progress.next), (LogIndex(5), LogIndex(6)));
-            assert_eq!(progress.rejected(refusal_at(5), in_round(4, 6), &log), Some(LogIndex(5)));
+            assert_eq!(progress.rejected(rejection_at(5), in_round(4, 6), &log), Some(LogIndex(5)));
             assert_eq!((progress.matched, progress.next), (LogIndex(0), LogIndex(1)));
             assert!(
                 !progress.accepted(LogIndex(5), in_round(6, 7), &log),
@@ -286,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_has_all_of_a_snapshot_beyond_which_the_log_has_gone_needs_the_newer_one() {
+    fn follower_needs_a_newer_snapshot_if_the_log_was_compacted_past_its_own() {
         let membership = Membership::of_voters([NodeId(1), NodeId(2)]);
         let snapshot = |index| Snapshot {
             point: SnapshotPoint { index: LogIndex(index), term: Term(1), membership: membership.clone() },
@@ -295,18 +303,18 @@ mod tests {
         };
         let mut progress = Progress::probing(LogIndex(1), 0);
         let log = Log::recovered(Some(&snapshot(5)), Vec::new());
-        progress.needs(&snapshot(5), &log);
+        progress.install_if_needed(&snapshot(5), &log);
         assert_eq!(progress.transfer_index(), Some(LogIndex(5)));
-        let gone_on = Log::recovered(Some(&snapshot(9)), Vec::new());
-        progress.needs(&snapshot(9), &gone_on);
-        assert_eq!(progress.transfer_index(), Some(LogIndex(5)), "the one that is on its way will do");
+        let compacted = Log::recovered(Some(&snapshot(9)), Vec::new());
+        progress.install_if_needed(&snapshot(9), &compacted);
+        assert_eq!(progress.transfer_index(), Some(LogIndex(5)), "the transfer in progress continues");
         let mut other = Progress::probing(LogIndex(1), 0);
-        other.needs(&snapshot(5), &log);
-        other.transfer_mut().unwrap().give_up();
-        other.needs(&snapshot(9), &gone_on);
-        assert_eq!(other.transfer_index(), Some(LogIndex(9)), "one that cannot be read will not");
-        assert!(progress.accepted(LogIndex(5), in_round(1, 1), &gone_on));
-        progress.needs(&snapshot(9), &gone_on);
+        other.install_if_needed(&snapshot(5), &log);
+        other.transfer_mut().unwrap().abandon();
+        other.install_if_needed(&snapshot(9), &compacted);
+        assert_eq!(other.transfer_index(), Some(LogIndex(9)), "an unreadable snapshot is replaced");
+        assert!(progress.accepted(LogIndex(5), in_round(1, 1), &compacted));
+        progress.install_if_needed(&snapshot(9), &compacted);
         assert_eq!(progress.transfer_index(), Some(LogIndex(9)));
     }
 }

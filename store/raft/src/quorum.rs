@@ -1,8 +1,7 @@
-//! Majorities: who has to agree, and what a majority has reached.
+//! Quorum computation.
 //!
-//! The one place that knows what a quorum is: more than half of the voters (thesis 3.1), and in a joint configuration
-//! also more than half of those before (thesis 4.3). Whoever is not a voter is not asked, a leader that is being removed
-//! included (thesis 4.2.2).
+//! A quorum is a majority of the voters (thesis 3.1), and in a joint configuration also a majority of the outgoing
+//! voters (thesis 4.3). Non-voters never count, not even a leader that is being removed (thesis 4.2.2).
 //!
 //! Complexity: O(n) to count, O(n) expected to select, n the number of voters.
 
@@ -14,12 +13,12 @@ use crate::types::NodeId;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quorum<'a> {
     pub(crate) membership: &'a Membership,
-    /// A defect: half is enough.
+    /// Defect: half of the voters count as a majority.
     pub(crate) half_is_enough: bool,
 }
 
 impl Quorum<'_> {
-    /// The sets of voters of each of which a quorum is needed.
+    /// Returns the voter sets that each need a majority.
     fn halves(&self) -> impl Iterator<Item = &[NodeId]> {
         [&self.membership.voters[..], &self.membership.outgoing].into_iter().filter(|half| !half.is_empty())
     }
@@ -28,13 +27,13 @@ impl Quorum<'_> {
         if self.half_is_enough { (voters.len() / 2).max(1) } else { voters.len() / 2 + 1 }
     }
 
-    /// Whether those for whom `agrees` holds are a quorum. Never, if there are no voters.
+    /// Returns whether the nodes that satisfy `agrees` form a quorum. False if there are no voters.
     pub(crate) fn agrees(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
         let has_quorum = |half: &[NodeId]| half.iter().filter(|id| agrees(**id)).count() >= self.size(half);
         !self.membership.is_empty() && self.halves().all(has_quorum)
     }
 
-    /// The largest value that a quorum has reached, given what each voter has reached; the least, if there are no voters.
+    /// Returns the largest value that a quorum has reached, or the default if there are no voters.
     pub(crate) fn reached<T: Ord + Copy + Default>(&self, value_of: impl Fn(NodeId) -> T) -> T {
         let reached_by = |half: &[NodeId]| {
             let mut values: SmallVec<[T; 9]> = half.iter().map(|id| value_of(*id)).collect();

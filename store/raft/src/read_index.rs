@@ -1,15 +1,19 @@
-//! Linearizable reads without writing to the log: ReadIndex (thesis 6.4).
+//! Linearizable reads without a log entry: ReadIndex (thesis 6.4).
 //!
-//! A read arrives and notes (1) the commit index, but at least the index of the entry with which this leader opened its
-//! term: before that is committed, the leader does not know what earlier leaders committed; (2) the number of a *round*
-//! that begins after its arrival. Every append carries the number of the newest round, every answer returns it; when a
-//! majority has answered that round or a later one, no newer leader can have committed anything before the read arrived.
-//! The read is answered once its round is confirmed and the state machine has applied its index.
+//! Each read records two numbers:
 //!
-//! Rounds are batched: while one is on its way, all reads that arrive wait for the next, which begins when the first is
-//! confirmed, or with the next heartbeat if its messages were lost. A retry is a new read with a round of its own.
+//! 1. Its read index: the commit index, but at least the index of this leader's no-op entry. Until that is committed,
+//!    the leader does not know what earlier leaders committed.
+//! 2. A heartbeat *round* that begins after the read arrived. Every append carries the newest round, and every reply
+//!    echoes it. Once a majority has answered that round or a later one, no newer leader can have committed anything
+//!    before the read arrived.
 //!
-//! Complexity: O(1) amortised per read: both the indexes and the rounds never fall along the queue.
+//! The read is served once its round is confirmed and its index is applied.
+//!
+//! Reads that arrive during a round share the next one. It begins when the current round is confirmed, or with the next
+//! heartbeat if messages were lost. A retried read needs a new round.
+//!
+//! Complexity: O(1) amortized per read, because indexes and rounds never decrease along the queue.
 
 use std::collections::VecDeque;
 
@@ -25,7 +29,7 @@ struct WaitingRead {
     round: u64,
 }
 
-/// A follower's request that waits. It does not wait for this node's state machine.
+/// A follower's pending ReadIndex request. It does not wait for this node's state machine.
 #[derive(Clone, Debug, Hash)]
 struct WaitingRequest {
     from: NodeId,
@@ -35,16 +39,16 @@ struct WaitingRequest {
     round: u64,
 }
 
-/// The reads that wait, oldest first.
+/// Pending reads, oldest first.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct ReadQueue {
     waiting: VecDeque<WaitingRead>,
     requests: VecDeque<WaitingRequest>,
     /// The newest round that a read waits for.
     wanted: u64,
-    /// A majority has confirmed this round.
+    /// The newest round that a majority has confirmed.
     confirmed: u64,
-    /// The newest round that began for the sake of a read.
+    /// The newest round started for a read.
     begun: u64,
 }
 
@@ -53,12 +57,13 @@ impl ReadQueue {
         self.waiting.len() + self.requests.len()
     }
 
-    /// Whether a round should begin now: some read waits for one after `round`, and none is on its way for an earlier read.
+    /// Returns whether to start a round now: a read needs one after `round`, and no round for an earlier read is in
+    /// flight.
     pub(crate) fn wants_round_after(&self, round: u64) -> bool {
         self.wanted > round && self.begun <= self.confirmed
     }
 
-    /// Round `round` began: every read that waits now waits for it or an earlier one.
+    /// Records that `round` has started.
     pub(crate) fn began(&mut self, round: u64) {
         if self.wanted == round {
             self.begun = round;
@@ -90,7 +95,7 @@ impl Node {
         self.effects.push(Effect::ReadReady { token, index, valid_until_ms });
     }
 
-    /// Under a lease that is valid now; what makes it valid after the state machine was read is the driver's duty.
+    /// Serves a read under the lease if possible. The driver must check the lease again after reading.
     fn on_lease_read(&mut self, token: Token) {
         let index = self.index_to_wait_for();
         match self.lease_until_ms() {
@@ -119,7 +124,7 @@ impl Node {
         self.reads.waiting.push_back(WaitingRead { token, index, round });
     }
 
-    /// A follower has reads. If too many wait, it is not answered, and asks again.
+    /// Handles a follower's ReadIndex request. Under overload it is dropped, and the follower retries.
     pub(crate) fn on_read_index(&mut self, from: NodeId, incarnation: u64, request: u64) {
         let Some(round) = self.round_to_wait_for() else { return };
         if self.reads_are_overloaded() {
@@ -130,8 +135,7 @@ impl Node {
         self.reads.requests.push_back(WaitingRequest { from, incarnation, request, index, round });
     }
 
-    /// Everything that may be committed now: the commit index; but until an entry of this leader's term is committed, it does
-    /// not know what earlier leaders have committed.
+    /// Returns the read index: the commit index, but at least this leader's first entry.
     fn index_to_wait_for(&self) -> LogIndex {
         let RoleState::Leader(leadership) = &self.role_state else { return self.commit };
         if self.config.defects.has(Defect::ReadIndexNoCurrentTermCommit) {
@@ -140,16 +144,16 @@ impl Node {
         self.commit.max(leadership.first_index)
     }
 
-    /// A round that begins after now; `None`: this node does not lead.
+    /// Returns the next round, or `None` if this node is not the leader.
     fn round_to_wait_for(&self) -> Option<u64> {
         let RoleState::Leader(leadership) = &self.role_state else { return None };
         if self.config.defects.has(Defect::ReadIndexReuseOnRetry) {
-            return Some(leadership.round); // Whatever is on its way, or has come back.
+            return Some(leadership.round); // Defect: reuses a round that began before the read.
         }
         Some(leadership.round + 1)
     }
 
-    /// Notes the newest round that a majority has answered.
+    /// Records the newest round that a majority has answered.
     pub(crate) fn confirm_reads(&mut self) {
         let RoleState::Leader(leadership) = &self.role_state else { return };
         let own = leadership.round;
@@ -163,8 +167,9 @@ impl Node {
 
     pub(crate) fn answer_reads(&mut self) {
         let (confirmed, applied) = (self.reads.confirmed, self.applied);
-        let hurries = self.config.defects.has(Defect::ReadIndexNotWaitingApply);
-        let is_ready = |read: &WaitingRead| read.round <= confirmed && (hurries || read.index <= applied);
+        let skips_apply_wait = self.config.defects.has(Defect::ReadIndexNotWaitingApply);
+        let is_ready =
+            |read: &WaitingRead| read.round <= confirmed && (skips_apply_wait || read.index <= applied);
         while let Some(read) = pop_front_if(&mut self.reads.waiting, is_ready) {
             self.read_ready(read.token, read.index, None);
         }
@@ -175,7 +180,7 @@ impl Node {
         }
     }
 
-    /// Leadership is lost: no read can be answered any more.
+    /// Refuses all pending reads after a loss of leadership.
     pub(crate) fn refuse_reads(&mut self) {
         for read in std::mem::take(&mut self.reads).waiting {
             self.refuse(read.token, RefusalReason::LeadershipLost);

@@ -1,6 +1,6 @@
-//! A message arrives: whether it makes sense, what its term says, and whom it concerns.
+//! Incoming messages: validation, term handling and dispatch.
 //!
-//! Complexity: O(entries of the message), plus what its own rules cost.
+//! Complexity: O(entries in the message), plus the cost of its handler.
 
 use crate::defects::Defect;
 use crate::follower::Previous;
@@ -9,15 +9,15 @@ use crate::membership::Membership;
 use crate::node::{Halted, INDEX_LIMIT, Node};
 use crate::types::{AppendRejection, Entry, LogIndex, Message, MessageBody, NodeId, Payload, Term, Wanted};
 
-/// Terms from here on are taken for nonsense: no cluster gets there, and adding to them must never overflow.
+/// Terms from here on are rejected as malformed. No cluster reaches them, and the margin prevents overflow.
 const TERM_LIMIT: Term = Term(1 << 62);
 /// The most that one message can raise a node's term. Reaching `TERM_LIMIT` takes 2^38 messages.
 const MAX_TERM_STEP: u64 = 1 << 24;
 
 impl Node {
-    /// A message arrived: the rules about terms that all messages share, then the message's own (paper 5.1).
+    /// Applies the term rules that all messages share (paper 5.1), then dispatches to the message's handler.
     pub(crate) fn on_message(&mut self, message: Message) -> Result<(), Halted> {
-        if !self.makes_sense(&message) {
+        if !self.is_well_formed(&message) {
             return Ok(());
         }
         let Message { from, term, body, .. } = message;
@@ -26,7 +26,7 @@ impl Node {
                 self.on_removed();
                 return Ok(());
             }
-            MessageBody::PreVote { .. } | MessageBody::Vote { .. } if self.notifies_removed(from) => {
+            MessageBody::PreVote { .. } | MessageBody::Vote { .. } if self.notify_if_removed(from) => {
                 return Ok(());
             }
             MessageBody::PreVote { last_index, last_term } => {
@@ -37,7 +37,7 @@ impl Node {
                 self.on_pre_vote_granted(from, term);
                 return Ok(());
             }
-            MessageBody::Vote { is_transfer, .. } if self.disregards_vote(from, term, is_transfer) => {
+            MessageBody::Vote { is_transfer, .. } if self.ignores_vote(from, term, is_transfer) => {
                 return Ok(());
             }
             _ => {}
@@ -48,12 +48,12 @@ impl Node {
             return Ok(());
         }
         if term > self.hard_state.term {
-            self.later_term(term);
+            self.adopt_term(term);
         }
         let counts_stale_vote = matches!(body, MessageBody::VoteReply { granted: true })
             && self.config.defects.has(Defect::StaleVoteCounted);
         if term < self.hard_state.term && !counts_stale_vote {
-            self.answer_outdated(from, &body);
+            self.reject_stale(from, &body);
             return Ok(());
         }
         match body {
@@ -64,7 +64,7 @@ impl Node {
                 self.on_read_index_reply(incarnation, request, index);
             }
             MessageBody::VoteReply { granted: true } => self.on_vote_granted(from),
-            MessageBody::VoteReply { granted: false } => self.on_vote_refused(),
+            MessageBody::VoteReply { granted: false } => self.on_vote_rejected(),
             MessageBody::Append { prev_index, prev_term, entries, commit, round } => {
                 let previous = Previous { index: prev_index, term: prev_term };
                 return self.on_append(from, previous, entries, commit, round);
@@ -89,13 +89,13 @@ impl Node {
     /// leader only of a node that is joining or lagging, and such a node hears from no other.
     fn on_distant_term(&mut self, from: NodeId, max_term: Term) {
         if self.membership().contains(from) || !self.has_live_leader() {
-            self.later_term(max_term);
+            self.adopt_term(max_term);
         }
     }
 
-    /// Lets the sender of a request of an old term know that it is old. The answer is of the present term, which the sender
-    /// may come to lead; so it must not carry the old leadership's round, which would confirm the new one's of that number.
-    fn answer_outdated(&mut self, from: NodeId, body: &MessageBody) {
+    /// Rejects a request with a stale term. The reply carries the current term, which the sender may go on to win, so
+    /// it must not echo the old round: that would confirm the new leadership's round of the same number.
+    fn reject_stale(&mut self, from: NodeId, body: &MessageBody) {
         match body {
             MessageBody::Vote { .. } => self.send(from, MessageBody::VoteReply { granted: false }),
             MessageBody::Append { prev_index, .. } => {
@@ -111,10 +111,9 @@ impl Node {
         }
     }
 
-    /// Whether a message can have come from a node of this cluster; anything else is ignored. The sender need not be a
-    /// member as far as this node knows: it may be one by a configuration that has not arrived here (thesis 4.2.2). Votes
-    /// and acknowledgements count for members only.
-    fn makes_sense(&self, message: &Message) -> bool {
+    /// Returns whether a correct node could have sent `message`. The sender need not be a known member: a configuration
+    /// that has not arrived yet may include it (thesis 4.2.2). Only members' votes and acknowledgements count.
+    fn is_well_formed(&self, message: &Message) -> bool {
         let is_another = message.from != self.config.id && message.from.0 != 0;
         if !is_another || message.to != self.config.id || message.term >= TERM_LIMIT {
             return false;
@@ -130,7 +129,7 @@ impl Node {
                 *prev_index < INDEX_LIMIT
                     && *prev_term <= message.term
                     && entries.iter().all(follows)
-                    && entries.iter().all(holds_sense)
+                    && entries.iter().all(has_valid_payload)
                     && entries.last().is_none_or(|entry| entry.term <= message.term)
             }
             MessageBody::AppendReply { outcome: Err(rejection), .. } => {
@@ -138,9 +137,9 @@ impl Node {
             }
             MessageBody::AppendReply { outcome: Ok(matched), .. } => *matched < INDEX_LIMIT,
             MessageBody::InstallSnapshot { snapshot, offset, data, .. } => {
-                let is_old = snapshot.index() < INDEX_LIMIT && snapshot.term() <= message.term;
-                is_old
-                    && Chunk::makes_sense(snapshot, *offset, data)
+                let is_in_range = snapshot.index() < INDEX_LIMIT && snapshot.term() <= message.term;
+                is_in_range
+                    && Chunk::is_well_formed(snapshot, *offset, data)
                     && is_configuration(&snapshot.point.membership)
             }
             MessageBody::ReadIndexReply { index, .. } => *index < INDEX_LIMIT,
@@ -149,15 +148,13 @@ impl Node {
     }
 }
 
-/// Whether an entry's payload is one that a leader can have appended.
-fn holds_sense(entry: &Entry) -> bool {
+fn has_valid_payload(entry: &Entry) -> bool {
     match &entry.payload {
         Payload::Membership(membership) => is_configuration(membership),
         Payload::Noop | Payload::Command(_) => true,
     }
 }
 
-/// Whether it is one that a cluster can have.
 fn is_configuration(membership: &Membership) -> bool {
     !membership.is_empty() && membership.check().is_ok()
 }

@@ -1,10 +1,12 @@
-//! How a leader changes the membership (thesis, chapter 4).
+//! Membership changes on the leader (thesis, chapter 4).
 //!
-//! Rules, each at its place below: one change at a time; only after an entry of the leader's own term has committed (Ongaro,
-//! raft-dev, 2015: otherwise the configurations of two leaders in a row may have majorities that do not meet); a learner gets
-//! a vote only when it has everything that is committed (thesis 4.2.1); a joint configuration is left by whoever leads when
-//! it is committed (thesis 4.3); a leader that is not a voter any more leads until that is committed, without counting itself,
-//! and then steps down (thesis 4.2.2).
+//! - Only one change is in progress at a time.
+//! - The leader must have committed an entry in its term. Otherwise consecutive leaders could use configurations with
+//!   disjoint majorities (Ongaro, raft-dev, 2015).
+//! - A learner is promoted only when it has all committed entries (thesis 4.2.1).
+//! - Whichever node leads when a joint configuration commits leaves it (thesis 4.3).
+//! - A leader that loses its vote keeps leading, without counting itself, until the change commits. Then it steps down
+//!   (thesis 4.2.2).
 //!
 //! Complexity: O(members) per change, O(1) per step otherwise.
 
@@ -31,7 +33,7 @@ impl Node {
         }
     }
 
-    /// The configuration that `change` leads to, if that may be now.
+    /// Returns the configuration after `change`, if the change is allowed now.
     fn next_membership(&self, change: &Change) -> Result<Membership, RefusalReason> {
         let RoleState::Leader(leadership) = &self.role_state else {
             return Err(RefusalReason::NotLeader { leader: self.leader });
@@ -39,7 +41,7 @@ impl Node {
         if self.is_overloaded() {
             return Err(RefusalReason::Overloaded);
         }
-        if let Some(to) = self.hands_over_to() {
+        if let Some(to) = self.transfer_target() {
             return Err(RefusalReason::Transferring { to });
         }
         let defects = self.config.defects;
@@ -60,7 +62,7 @@ impl Node {
         Ok(next)
     }
 
-    /// Whether learner `id` answers and has everything that is committed.
+    /// Checks that learner `id` is responsive and has all committed entries.
     fn has_caught_up(&self, leadership: &Leadership, id: NodeId) -> Result<(), ChangeRefusal> {
         let progress = leadership.progress_of(id);
         let is_current = |matched| matched >= self.commit;
@@ -72,35 +74,35 @@ impl Node {
         Err(ChangeRefusal::Lags { id, matched, commit: self.commit })
     }
 
-    /// Appends a configuration, which is in effect at once.
+    /// Appends a configuration, which takes effect immediately.
     pub(crate) fn append_membership(&mut self, membership: Membership) -> LogIndex {
         let index = self.log.append(self.hard_state.term, Payload::Membership(Box::new(membership)));
         self.configurations.appended(self.log.get(index));
-        self.settle_membership();
+        self.update_membership();
         index
     }
 
-    /// The log or the commit index has changed: puts the right configuration in effect. O(1) if it is.
-    pub(crate) fn settle_membership(&mut self) {
+    /// Updates the active configuration after a change to the log or commit index. O(1) if it is unchanged.
+    pub(crate) fn update_membership(&mut self) {
         let before = self.configurations.version();
         let at_commit = self.config.defects.has(Defect::MembershipAppliedAtCommit);
-        self.configurations.settle(if at_commit { self.commit } else { LogIndex(u64::MAX) });
+        self.configurations.activate_up_to(if at_commit { self.commit } else { LogIndex(u64::MAX) });
         if self.configurations.version() == before {
             return;
         }
-        self.follow_members();
+        self.update_followers();
     }
 
-    pub(crate) fn follow_members(&mut self) {
+    pub(crate) fn update_followers(&mut self) {
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
         let mut members = self.configurations.current().members();
         members.retain(|id| *id != self.config.id);
         let next = self.log.last_index().next();
         let index = self.configurations.current_index();
-        leadership.follow(&members, index, next, (self.now_ms, self.config.election_timeout_ms));
+        leadership.set_members(&members, index, next, (self.now_ms, self.config.election_timeout_ms));
     }
 
-    /// Does what follows by itself from a configuration that is committed.
+    /// Leaves a committed joint configuration, or steps down if a committed configuration has taken this leader's vote.
     pub(crate) fn continue_change(&mut self) {
         let RoleState::Leader(leadership) = &self.role_state else { return };
         let is_committed = self.configurations.newest_index() <= self.commit;
@@ -110,11 +112,11 @@ impl Node {
         if self.membership().is_joint() {
             self.leave_joint();
         } else if !self.membership().is_voter(self.config.id) {
-            self.retire();
+            self.step_down_to_successor();
         }
     }
 
-    /// Appends the configuration after the joint one, with which the change ends.
+    /// Appends the configuration that completes a joint change.
     fn leave_joint(&mut self) {
         let entered_in = self.log.term_at(self.configurations.current_index());
         let is_own = entered_in == Some(self.hard_state.term);
@@ -129,7 +131,7 @@ impl Node {
         }
     }
 
-    /// Leadership is lost between entering and leaving: the next leader may leave the joint configuration, or drop it.
+    /// Fails a joint change after a loss of leadership. The next leader may complete or discard it.
     pub(crate) fn refuse_joint_change(&mut self, old: &Leadership) {
         if let Some(token) = old.joint_token {
             self.refuse(token, RefusalReason::LeadershipLost);

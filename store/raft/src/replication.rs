@@ -1,7 +1,7 @@
-//! The leader's side of the log: proposals, appends to followers, their answers, and what is committed.
+//! Log replication on the leader: proposals, appends, replies and commitment.
 //!
-//! Paper, Figure 2 ("Rules for servers, leaders") and 5.3, 5.4.2; pipelining and the leader's own disk write in parallel
-//! with its sends, thesis 10.2.
+//! Sources: paper, Figure 2 ("Rules for servers, leaders"), 5.3 and 5.4.2; thesis 10.2 for pipelining and for writing
+//! to the leader's disk in parallel with replication.
 //!
 //! Complexity: O(n) per proposal and per answer, n the number of members; O(1) amortised per entry and follower.
 
@@ -14,41 +14,40 @@ use crate::node::{Halted, Node, PendingProposal, RoleState};
 use crate::progress::{Progress, Rounds};
 use crate::types::{AppendRejection, Effect, LogIndex, MessageBody, NodeId, Payload, RefusalReason, Token};
 
-/// A node that is to hear that it is a member no more.
+/// A removed node that has yet to learn of its removal.
 #[derive(Clone, Debug)]
 struct Leaving {
     id: NodeId,
-    /// The entry that removes it.
+    /// Index of the entry that removes it.
     index: LogIndex,
-    /// When the leader has tried for long enough.
+    /// The leader stops notifying it at this time.
     until_ms: u64,
-    /// Whoever answers this round knows it.
+    /// A reply to this round proves that the node knows.
     notified_in_round: Option<u64>,
 }
 
-/// For so many election timeouts a leader tries to tell a node that it was removed. Later it is told when it asks for votes.
-const GOODBYE_ELECTION_TIMEOUTS: u64 = 10;
+/// How long a leader tries to notify a removed node. After that, the node is told when it requests votes.
+const REMOVAL_NOTICE_ELECTION_TIMEOUTS: u64 = 10;
 
-/// What a leader has besides what every node has.
+/// Leader-only state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leadership {
-    /// The entry with which it opened its term.
+    /// Index of the term's no-op entry.
     pub(crate) first_index: LogIndex,
-    /// The newest round of confirmation (see `read_index`).
+    /// The newest heartbeat round (see `read_index`).
     pub(crate) round: u64,
     heartbeat_due_ms: u64,
-    /// One for every other member, in ascending order; and for those that are on their way out.
+    /// All other members and the `leaving` nodes, sorted by id.
     pub(crate) followers: Vec<(NodeId, Progress)>,
-    /// Members no more, who should still hear of it: who knows that it was removed does not campaign.
+    /// Removed nodes to notify, so that they stop campaigning.
     leaving: Vec<Leaving>,
-    /// The change that ends when the joint configuration, which this leader has entered, is left.
+    /// The request that completes when this leader leaves the joint configuration.
     pub(crate) joint_token: Option<Token>,
-    /// How long nobody else can lead.
     pub(crate) lease: Lease,
 }
 
 impl Leadership {
-    /// Nothing is known of the followers; the first heartbeat is due at once.
+    /// Returns the state of a new leader: all followers are probed, and a heartbeat is due.
     pub(crate) fn new(
         followers: impl Iterator<Item = NodeId>,
         first_index: LogIndex,
@@ -58,17 +57,17 @@ impl Leadership {
         Leadership { first_index, heartbeat_due_ms: now_ms, followers, ..Leadership::default() }
     }
 
-    /// Another configuration is in effect, by the entry at `index`: `members` (in ascending order) are followed; those who are
-    /// none any more are told so, for some election timeouts at most. O(members).
-    pub(crate) fn follow(
+    /// Updates the followers to the sorted `members` of the configuration at `index`. Removed nodes stay for a limited
+    /// time, to be notified. O(members).
+    pub(crate) fn set_members(
         &mut self,
         members: &[NodeId],
         index: LogIndex,
         next: LogIndex,
         (now_ms, election_timeout_ms): (u64, u64),
     ) {
-        let patience_ms = election_timeout_ms.saturating_mul(GOODBYE_ELECTION_TIMEOUTS);
-        let until_ms = now_ms.saturating_add(patience_ms);
+        let timeout_ms = election_timeout_ms.saturating_mul(REMOVAL_NOTICE_ELECTION_TIMEOUTS);
+        let until_ms = now_ms.saturating_add(timeout_ms);
         for id in members {
             if let Err(position) = self.followers.binary_search_by_key(id, |(follower, _)| *follower) {
                 self.followers.insert(position, (*id, Progress::probing(next, now_ms)));
@@ -83,11 +82,11 @@ impl Leadership {
         }
     }
 
-    /// Drops those on their way out that know it, or have had time enough. Called before a round begins.
+    /// Drops the removed nodes that have been notified or have timed out. Called before a round begins.
     ///
-    /// A follower knows it when it knows that the entry which removes it is committed: when it has that entry, and has answered a
-    /// round that began when the entry was committed and acknowledged, so that the append told it both.
-    fn let_go(&mut self, now_ms: u64, commit: LogIndex) {
+    /// A node is notified once it knows that its removal is committed: it has answered a round that began after it
+    /// acknowledged that entry and the entry was committed.
+    fn drop_notified(&mut self, now_ms: u64, commit: LogIndex) {
         let next_round = self.round + 1;
         for mut leaving in std::mem::take(&mut self.leaving) {
             let Some(progress) = self.progress_of(leaving.id) else { continue };
@@ -108,12 +107,12 @@ impl Leadership {
         Some(&self.followers[position].1)
     }
 
-    /// From where on followers need the log that are sent a snapshot and have not caught up.
+    /// Returns the lowest index after which the log must be retained for followers that catch up from a snapshot.
     pub(crate) fn held_from(&self) -> Option<LogIndex> {
         self.followers.iter().filter_map(|(_, progress)| progress.held_from()).min()
     }
 
-    /// The lowest index of a snapshot that is on its way to a follower.
+    /// Returns the lowest index of a snapshot that is being sent.
     pub(crate) fn lowest_transfer(&self) -> Option<LogIndex> {
         self.followers.iter().filter_map(|(_, progress)| progress.transfer_index()).min()
     }
@@ -141,11 +140,11 @@ impl Leadership {
 }
 
 impl Node {
-    /// Appends `payload` for a client, if this node may.
+    /// Appends `payload`, or refuses the proposal.
     pub(crate) fn on_propose(&mut self, token: Token, payload: Payload) {
         let refusal = if !matches!(self.role_state, RoleState::Leader(_)) {
             Some(RefusalReason::NotLeader { leader: self.leader })
-        } else if let Some(to) = self.hands_over_to() {
+        } else if let Some(to) = self.transfer_target() {
             Some(RefusalReason::Transferring { to })
         } else if self.is_overloaded() {
             Some(RefusalReason::Overloaded)
@@ -160,21 +159,21 @@ impl Node {
         self.pending.push_back(PendingProposal { index, term, token });
     }
 
-    /// Whether too much is waiting, for a majority or for this node's own disk.
+    /// Returns whether too many requests wait for a quorum or for the local disk.
     pub(crate) fn is_overloaded(&self) -> bool {
         let unwritten = self.log.last_index().0 - self.durable_end().0;
         let waiting = (self.pending.len() + self.reads.len()) as u64;
         waiting.max(unwritten) >= self.config.max_pending as u64
     }
 
-    /// Sends every follower what it may have, and a heartbeat to those who would get nothing although one is due.
+    /// Sends each follower the entries that its window allows, or a heartbeat if one is due.
     pub(crate) fn replicate(&mut self) {
         let RoleState::Leader(leadership) = &mut self.role_state else { return };
         let heartbeat_is_due = self.now_ms >= leadership.heartbeat_due_ms;
         let begins_round = heartbeat_is_due || self.reads.wants_round_after(leadership.round);
         if heartbeat_is_due {
             leadership.heartbeat_due_ms = self.now_ms.saturating_add(self.config.heartbeat_interval_ms);
-            leadership.let_go(self.now_ms, self.commit);
+            leadership.drop_notified(self.now_ms, self.commit);
             for (_, progress) in &mut leadership.followers {
                 if self.now_ms - progress.contact_ms >= self.config.election_timeout_ms {
                     progress.became_unreachable();
@@ -192,19 +191,19 @@ impl Node {
             self.send_appends(position, begins_round);
         }
         if begins_round {
-            self.confirm_reads(); // a leader without followers is a majority
+            self.confirm_reads(); // A single voter is its own quorum.
         }
     }
 
-    /// Sends follower number `position` its next entries, as far as the window allows, or an append without any if it is
-    /// due or must be probed; or a part of a snapshot if the log no longer has those entries.
+    /// Sends the follower at `position` as many entries as its window allows, an empty append if a heartbeat or probe
+    /// is due, or a snapshot if its next entry is compacted.
     fn send_appends(&mut self, position: usize, is_due: bool) {
         let mut is_due = is_due;
         loop {
             let RoleState::Leader(leadership) = &mut self.role_state else { return };
             let (to, progress) = &mut leadership.followers[position];
             if let Some(snapshot) = &self.snapshot {
-                progress.needs(snapshot, &self.log);
+                progress.install_if_needed(snapshot, &self.log);
             }
             if progress.transfer_index().is_some() {
                 return self.send_snapshot(position, is_due);
@@ -224,7 +223,7 @@ impl Node {
                 progress.sent_up_to(LogIndex(prev_index.0 + entries.len() as u64));
             }
             if self.config.defects.has(Defect::PartialPartitionStuckLeader) {
-                progress.contact_ms = self.now_ms; // What was sent counts as heard.
+                progress.contact_ms = self.now_ms; // Defect: sending counts as contact.
             }
             let (to, round) = (*to, leadership.round);
             self.send(to, MessageBody::Append { prev_index, prev_term, entries, commit: self.commit, round });
@@ -240,22 +239,22 @@ impl Node {
     ) -> Result<(), Halted> {
         let last_index = self.log.last_index();
         let RoleState::Leader(leadership) = &mut self.role_state else { return Ok(()) };
-        // Nobody was asked for a later one: nonsense, which must not confirm rounds to come.
+        // A malformed reply must not confirm a future round.
         let round = round.min(leadership.round);
-        let rounds = Rounds { answered: round, present: leadership.round };
+        let rounds = Rounds { answered: round, current: leadership.round };
         let Some(progress) = leadership.progress_of_mut(from) else { return Ok(()) };
         progress.note_contact(self.now_ms, round);
         match outcome {
             Ok(matched) => {
-                let guesses = self.config.defects.has(Defect::StaleAppendReplyCounted);
-                let matched = if guesses { LogIndex(progress.next.0 - 1) } else { matched };
-                let is_news = progress.accepted(matched.min(last_index), rounds, &self.log);
+                let ignores_reply_index = self.config.defects.has(Defect::StaleAppendReplyCounted);
+                let matched = if ignores_reply_index { LogIndex(progress.next.0 - 1) } else { matched };
+                let is_new = progress.accepted(matched.min(last_index), rounds, &self.log);
                 if matched > last_index {
-                    self.broken(format!(
+                    self.invariant_violated(format!(
                         "node {from} acknowledges entry {matched} in a term whose leader has only {last_index}"
                     ))?;
                 }
-                if is_news {
+                if is_new {
                     self.advance_commit();
                 }
             }
@@ -269,7 +268,8 @@ impl Node {
         Ok(())
     }
 
-    /// Commits what a majority has on disk, if it is of this term; what precedes it is committed with it (paper 5.4.2).
+    /// Commits up to the highest index that a quorum has made durable, if that entry is from the current term (paper
+    /// 5.4.2).
     pub(crate) fn advance_commit(&mut self) {
         let RoleState::Leader(leadership) = &self.role_state else { return };
         let own = if self.config.defects.has(Defect::LeaderAcksBeforeFsync) {
@@ -283,18 +283,19 @@ impl Node {
             || self.config.defects.has(Defect::CommitPriorTermByCount);
         if reached > self.commit && is_of_this_term {
             self.commit = reached;
-            self.settle_membership();
+            self.update_membership();
         }
     }
 
-    /// When a majority was last heard from; the leader hears itself now.
+    /// Returns when a quorum was last heard from. The leader counts as heard now.
     pub(crate) fn majority_contact_ms(&self) -> u64 {
         let RoleState::Leader(leadership) = &self.role_state else { return self.now_ms };
         let contact_ms = |id| leadership.progress_of(id).map_or(0, |progress| progress.contact_ms);
         self.quorum().reached(|id| if id == self.config.id { self.now_ms } else { contact_ms(id) })
     }
 
-    /// Leadership is lost: what is not committed may or may not be, some day. What is committed is still to be applied here.
+    /// Fails the uncommitted proposals, with an unknown outcome, after a loss of leadership. Committed ones are still
+    /// applied.
     pub(crate) fn refuse_uncommitted_proposals(&mut self) {
         let committed = self.pending.partition_point(|proposal| proposal.index <= self.commit);
         for PendingProposal { token, .. } in self.pending.drain(committed..) {

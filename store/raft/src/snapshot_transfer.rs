@@ -1,11 +1,11 @@
-//! What a leader knows of a snapshot on its way to one follower.
+//! The leader's state for sending a snapshot to one follower.
 //!
-//! One chunk at a time: ask how far the follower is, have the next chunk read, send it, wait until the follower has written
-//! it. A follower that has a part already, from this leader or an earlier one with the very same snapshot, says so when it is
-//! asked, and the rest is sent.
+//! The transfer is stop-and-wait: probe the follower's offset, read the next chunk, send it, and wait until the
+//! follower has written it. A follower that already has part of the same snapshot, even from an earlier leader, resumes
+//! from there.
 //!
-//! As with appends, no timer resends anything: every heartbeat to the follower is a question. If the answer to one that was
-//! asked in a later round than the chunk was sent in wants the same bytes still, the chunk or its answer was lost.
+//! As with appends, there is no retransmission timer: every heartbeat is a probe. If the reply to a probe from a later
+//! round than the chunk still asks for the same bytes, the chunk or its reply was lost.
 //!
 //! Complexity: O(1) per message.
 
@@ -13,42 +13,41 @@ use crate::types::{Snapshot, Wanted};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Transfer {
-    /// What is sent: it is kept, and so is the log behind it, as long as the transfer lasts.
+    /// The snapshot being sent. It and the entries after it are retained during the transfer.
     pub(crate) snapshot: Snapshot,
-    /// The follower has everything before this byte, as far as known.
+    /// Bytes that the follower is known to have.
     pub(crate) offset: u64,
     phase: Phase,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Phase {
-    /// Where the follower is, is not known; `ask` is false once a question is on its way.
-    Asking { ask: bool },
+    /// The follower's offset is unknown. `ask` is false while a probe is in flight.
+    Probing { ask: bool },
     /// The next chunk can be read.
     Ready,
-    /// It is being read.
+    /// The driver is reading the next chunk.
     Reading,
-    /// It was sent in this round, up to this byte.
+    /// The chunk up to byte `end` was sent in `round`.
     Sent { end: u64, round: u64 },
-    /// It cannot be read: nothing of it is sent any more.
-    GivenUp,
+    /// The snapshot is unreadable.
+    Abandoned,
 }
 
 impl Transfer {
-    /// Nothing is known but what is to be sent.
     pub(crate) fn new(snapshot: Snapshot) -> Transfer {
-        Transfer { snapshot, offset: 0, phase: Phase::Asking { ask: true } }
+        Transfer { snapshot, offset: 0, phase: Phase::Probing { ask: true } }
     }
 
-    /// Whether a question should go out without waiting for a heartbeat; asking it marks it as sent.
-    pub(crate) fn take_question(&mut self) -> bool {
+    /// Returns whether to probe without waiting for a heartbeat, and marks the probe as sent.
+    pub(crate) fn take_probe(&mut self) -> bool {
         match &mut self.phase {
-            Phase::Asking { ask } => std::mem::take(ask),
+            Phase::Probing { ask } => std::mem::take(ask),
             _ => false,
         }
     }
 
-    /// The length of the chunk at the offset, if it should be read now; asking it marks it as being read.
+    /// Returns the length of the next chunk if it should be read now, and marks it as being read.
     pub(crate) fn take_read(&mut self, max_bytes: u64) -> Option<u64> {
         if self.phase != Phase::Ready {
             return None;
@@ -57,7 +56,7 @@ impl Transfer {
         Some(max_bytes.min(self.snapshot.length_bytes - self.offset))
     }
 
-    /// Whether the `length` bytes at `offset`, which the driver has read, are to be sent in `round`.
+    /// Returns whether to send the chunk that the driver has read, and marks it as sent in `round`.
     pub(crate) fn has_read(&mut self, offset: u64, length: u64, round: u64) -> bool {
         let end = offset.saturating_add(length);
         let is_wanted = self.phase == Phase::Reading && offset == self.offset;
@@ -68,26 +67,26 @@ impl Transfer {
         true
     }
 
-    pub(crate) fn give_up(&mut self) {
-        self.phase = Phase::GivenUp;
+    pub(crate) fn abandon(&mut self) {
+        self.phase = Phase::Abandoned;
     }
 
-    /// Whether `newer` is to be sent instead.
+    /// Returns whether this transfer should be restarted with `newer`.
     pub(crate) fn is_replaced_by(&self, newer: &Snapshot) -> bool {
-        self.phase == Phase::GivenUp && newer.index() > self.snapshot.index()
+        self.phase == Phase::Abandoned && newer.index() > self.snapshot.index()
     }
 
     pub(crate) fn answered(&mut self, wanted: Wanted, round: u64) {
         let Wanted::From(offset) = wanted else { return };
         if offset >= self.snapshot.length_bytes {
-            return; // It has all of it and would not ask.
+            return; // A follower with the whole snapshot would not ask for more.
         }
-        let is_news = match self.phase {
-            Phase::Asking { .. } => true,
-            Phase::Ready | Phase::Reading | Phase::GivenUp => false,
+        let is_new = match self.phase {
+            Phase::Probing { .. } => true,
+            Phase::Ready | Phase::Reading | Phase::Abandoned => false,
             Phase::Sent { end, round: sent } => offset >= end || round > sent,
         };
-        if is_news {
+        if is_new {
             self.offset = offset;
             self.phase = Phase::Ready;
         }
@@ -106,20 +105,20 @@ mod tests {
     }
 
     #[test]
-    fn it_begins_with_a_question_and_goes_on_from_where_the_follower_is() {
+    fn transfer_probes_first_and_resumes_at_the_followers_offset() {
         let mut transfer = of_100_bytes();
-        assert_eq!((transfer.take_question(), transfer.take_question()), (true, false));
+        assert_eq!((transfer.take_probe(), transfer.take_probe()), (true, false));
         assert_eq!(transfer.take_read(40), None, "nothing is read for a follower that does not answer");
         transfer.answered(Wanted::From(80), 1);
         assert_eq!((transfer.offset, transfer.take_read(40)), (80, Some(20)));
         assert_eq!(transfer.take_read(40), None, "it is being read");
-        assert!(!transfer.has_read(60, 20, 1), "nobody asked for that");
-        assert!(!transfer.has_read(80, 21, 1), "it does not have that many");
+        assert!(!transfer.has_read(60, 20, 1), "not the requested offset");
+        assert!(!transfer.has_read(80, 21, 1), "beyond the end of the snapshot");
         assert!(transfer.has_read(80, 20, 1));
     }
 
     #[test]
-    fn one_that_cannot_be_read_waits_for_a_newer_one() {
+    fn unreadable_snapshot_is_replaced_by_a_newer_one() {
         let mut transfer = of_100_bytes();
         let newer = |index| {
             let mut snapshot = of_100_bytes().snapshot;
@@ -129,21 +128,21 @@ mod tests {
         transfer.answered(Wanted::From(0), 1);
         assert_eq!(transfer.take_read(40), Some(40));
         assert!(!transfer.is_replaced_by(&newer(9)), "it may still be read");
-        transfer.give_up();
+        transfer.abandon();
         transfer.answered(Wanted::From(0), 5);
         assert_eq!(transfer.take_read(40), None);
         assert!(transfer.is_replaced_by(&newer(8)) && !transfer.is_replaced_by(&newer(7)));
     }
 
     #[test]
-    fn a_chunk_is_sent_again_only_if_a_question_asked_after_it_finds_it_missing() {
+    fn chunk_is_resent_only_if_a_later_probe_finds_it_missing() {
         let mut transfer = of_100_bytes();
         transfer.answered(Wanted::From(0), 1);
         assert_eq!(transfer.take_read(40), Some(40));
         assert!(transfer.has_read(0, 40, 3));
         for late in 1..=3 {
             transfer.answered(Wanted::From(0), late);
-            assert_eq!(transfer.take_read(40), None, "a question of round {late} may have overtaken it");
+            assert_eq!(transfer.take_read(40), None, "a probe of round {late} may have overtaken the chunk");
         }
         transfer.answered(Wanted::Nothing, 4);
         assert_eq!(transfer.take_read(40), None, "it is being written");

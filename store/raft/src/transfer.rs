@@ -1,11 +1,11 @@
-//! Handing leadership over (thesis 3.10).
+//! Leadership transfer (thesis 3.10).
 //!
-//! The leader stops appending, waits until its target has the whole log, and tells it to campaign at once. The target's
-//! request for votes is heeded although the leader lives. Three ends: the target leads; another node does, or nobody is known
-//! to; or nothing has happened within an election timeout, and the leader serves again.
+//! The leader stops appending, waits until the target has the whole log, and tells it to campaign immediately. Voters
+//! accept the target's request despite their live leader. The transfer succeeds if the target wins, and fails if
+//! leadership is lost otherwise. If nothing happens within an election timeout, the leader resumes serving.
 //!
-//! Nothing but availability hangs on all this, save one thing: a target that campaigns is exempt from the promise on which
-//! the leader's lease rests, so the lease ends with the beginning of a transfer (see `lease`).
+//! A transfer affects only availability, with one exception: the target is exempt from the promise behind the leader's
+//! lease, so starting a transfer ends the lease (see `lease`).
 //!
 //! Complexity: O(members) to choose a target, O(1) per step otherwise.
 
@@ -21,24 +21,24 @@ use crate::types::{Effect, MessageBody, NodeId, RefusalReason, Term, Token};
 pub(crate) struct Transfer {
     token: Token,
     target: NodeId,
-    /// In which this node leads, or led.
+    /// The term in which the transfer started.
     term: Term,
     deadline_ms: u64,
-    /// The target has been told to campaign.
+    /// Whether `TimeoutNow` has been sent.
     notified: bool,
 }
 
 impl Transfer {
-    pub(crate) fn fingerprint(&self, clock: Clock, patience_ms: u64, hasher: &mut impl Hasher) {
+    pub(crate) fn fingerprint(&self, clock: Clock, timeout_ms: u64, hasher: &mut impl Hasher) {
         let Transfer { token, target, term, deadline_ms, notified } = self;
-        let given_up_ms = deadline_ms.saturating_add(patience_ms);
+        let given_up_ms = deadline_ms.saturating_add(timeout_ms);
         (token, target, term, clock.time_until(given_up_ms), notified).hash(hasher);
     }
 }
 
 impl Node {
     pub(crate) fn on_transfer(&mut self, token: Token, target: Option<NodeId>) {
-        match self.target_of_transfer(target) {
+        match self.choose_transfer_target(target) {
             Err(reason) => self.refuse(token, reason),
             Ok(leader) if leader == self.config.id => {
                 self.effects.push(Effect::TransferDone { token, leader });
@@ -56,7 +56,7 @@ impl Node {
         }
     }
 
-    fn target_of_transfer(&self, target: Option<NodeId>) -> Result<NodeId, RefusalReason> {
+    fn choose_transfer_target(&self, target: Option<NodeId>) -> Result<NodeId, RefusalReason> {
         if !matches!(self.role_state, RoleState::Leader(_)) {
             return Err(RefusalReason::NotLeader { leader: self.leader });
         }
@@ -71,7 +71,7 @@ impl Node {
         Ok(target)
     }
 
-    /// The other voter that has most of the log, of those that answer.
+    /// Returns the responsive voter with the highest match index, other than this node.
     fn best_successor(&self) -> Option<NodeId> {
         let RoleState::Leader(leadership) = &self.role_state else { return None };
         let others = self.membership().voters.iter().filter(|id| **id != self.config.id);
@@ -83,8 +83,8 @@ impl Node {
         answers.max_by_key(|(matched, id)| (*matched, std::cmp::Reverse(*id))).map(|(_, id)| id)
     }
 
-    /// To whom leadership is being handed over, if it is: nothing is appended meanwhile.
-    pub(crate) fn hands_over_to(&self) -> Option<NodeId> {
+    /// Returns the target of the transfer in progress, during which nothing is appended.
+    pub(crate) fn transfer_target(&self) -> Option<NodeId> {
         if self.config.defects.has(Defect::LeadershipTransferKeepsServing) {
             return None;
         }
@@ -92,11 +92,11 @@ impl Node {
         transfer.map(|transfer| transfer.target)
     }
 
-    /// Tells the target once it has everything; ends the transfer when it is decided.
+    /// Sends `TimeoutNow` once the target has caught up, and completes the transfer when its outcome is known.
     pub(crate) fn continue_transfer(&mut self) {
         let Some(transfer) = &self.transfer else { return };
         let is_later = self.hard_state.term > transfer.term;
-        let patience_ms = self.patience_with_successor_ms();
+        let timeout_ms = self.transfer_grace_ms();
         match (&self.role_state, self.leader) {
             (_, Some(leader)) if is_later && leader == transfer.target => self.end_transfer(Ok(leader)),
             (_, Some(_)) if is_later => self.end_transfer(Err(RefusalReason::LeadershipLost)),
@@ -110,15 +110,15 @@ impl Node {
                     self.send(target, MessageBody::TimeoutNow);
                 }
             }
-            (RoleState::Leader(_), _) => self.end_transfer(Err(RefusalReason::TransferGivenUp)),
-            // An election is on its way; whoever wins it will be heard of, or nobody ever will.
-            _ if self.now_ms < transfer.deadline_ms.saturating_add(patience_ms) => {}
+            (RoleState::Leader(_), _) => self.end_transfer(Err(RefusalReason::TransferTimedOut)),
+            // An election is in progress; wait for its winner.
+            _ if self.now_ms < transfer.deadline_ms.saturating_add(timeout_ms) => {}
             _ => self.end_transfer(Err(RefusalReason::LeadershipLost)),
         }
     }
 
-    /// How long after its deadline a transfer may still succeed, if this node does not lead any more.
-    pub(crate) fn patience_with_successor_ms(&self) -> u64 {
+    /// Returns how long past its deadline a transfer may still succeed after this node has stepped down.
+    pub(crate) fn transfer_grace_ms(&self) -> u64 {
         2 * self.config.election_timeout_ms
     }
 
@@ -139,8 +139,9 @@ impl Node {
         }
     }
 
-    /// A leader that is a voter no more goes: whoever can take over is told at once, so that nobody waits for a timeout.
-    pub(crate) fn retire(&mut self) {
+    /// Steps down after losing the vote, and asks a successor to campaign so that the cluster need not wait for a
+    /// timeout.
+    pub(crate) fn step_down_to_successor(&mut self) {
         if let Some(successor) = self.best_successor() {
             self.send(successor, MessageBody::TimeoutNow);
         }

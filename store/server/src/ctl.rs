@@ -1,8 +1,8 @@
-//! `labrys-store ctl`: a client on the command line, for people, scripts and the nemesis.
+//! `labrys-store ctl`: a command-line client for operators, scripts and the nemesis.
 //!
-//! Each verb prints one JSON object on stdout that says what the store answered (`watch` one for each revision). That the store answered
-//! is success (exit code 0), also when the answer is no. When it did not, one line on stderr says why, and the exit code whether the
-//! operation is known not to have happened: see [`crate::exit`].
+//! Each verb prints the store's reply as one JSON object on stdout; `watch` prints one per revision. Any reply, even a
+//! negative one, gives exit code 0. Otherwise one line on stderr gives the reason, and the exit code says whether the
+//! operation may have taken effect: see [`crate::exit`].
 
 use std::io::Write;
 use std::sync::Arc;
@@ -28,31 +28,31 @@ use crate::server::failpoints::{FailpointCommand, PointStatus};
 /// The arguments of `ctl`.
 #[derive(Debug, Args)]
 pub struct CtlArguments {
-    /// The nodes to ask; the client finds the leader among them. Verbs about one node ask the first.
+    /// Node addresses; the client finds the leader among them. Single-node commands use the first.
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', required = true)]
     pub endpoints: Vec<String>,
-    /// How long an operation may take.
+    /// Timeout for the operation.
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     pub timeout_ms: u64,
-    /// List the members as the endpoint sees them, not as the leader does.
+    /// List the members as seen by the endpoint instead of the leader.
     #[arg(long)]
     pub only: bool,
-    /// What the nodes ask of a client, and a client of them.
+    /// TLS and token options.
     #[command(flatten)]
     pub security: SecurityFiles,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub verb: Verb,
 }
 
-/// What to do.
+/// The commands of `ctl`.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Read a key.
     Get {
         /// The key.
         key: String,
-        /// How: log, read-index, follower, lease or local (which may be out of date).
+        /// One of log, read-index, follower, lease or local (may be stale).
         #[arg(long, value_name = "MODE", default_value = "read-index")]
         read_mode: ReadMode,
     },
@@ -60,28 +60,28 @@ pub enum Verb {
     Put {
         /// The key.
         key: String,
-        /// Its value.
+        /// The value.
         value: String,
     },
-    /// Print what changes, one object for each revision.
+    /// Print changes, one JSON object per revision.
     Watch {
-        /// What the keys begin with; without it, all keys.
+        /// Key prefix to watch; all keys if omitted.
         #[arg(default_value = "")]
         prefix: String,
         /// The first revision [default: the next].
         #[arg(long, value_name = "REVISION")]
         from: Option<u64>,
-        /// End after so many revisions [default: when the process is stopped].
+        /// Exit after this many revisions [default: never].
         #[arg(long, value_name = "NUMBER")]
         count: Option<u64>,
     },
-    /// Drop the states of the keys before the latest ones.
+    /// Discard old revisions.
     Compact {
-        /// How many states before the latest can still be read.
+        /// Number of revisions before the latest to keep readable.
         #[arg(long, value_name = "NUMBER", default_value_t = 0)]
         keep: u64,
     },
-    /// List the members, or change who they are.
+    /// List or change the cluster's members.
     #[command(
         subcommand,
         after_help = "Examples:
@@ -92,61 +92,61 @@ pub enum Verb {
   labrys-store ctl --endpoints 10.0.0.1:7000 members replace --promote 5 --remove 2"
     )]
     Members(MembersVerb),
-    /// Have another node lead.
+    /// Transfer leadership to another node.
     TransferLeader {
-        /// Which; without it, the voter whose log has come furthest.
+        /// The new leader [default: the most up-to-date voter].
         id: Option<u64>,
     },
-    /// How the node is: role, term, leader, log, digest of its state.
+    /// Print the node's role, term, leader, log indexes and state digest.
     Status,
-    /// Have the node take a snapshot now.
+    /// Take a snapshot on the node.
     Snapshot,
-    /// Have the node take a snapshot and remove the parts of its log that it does not need any more.
+    /// Take a snapshot on the node and delete the log segments that it covers.
     Defrag,
-    /// Have the node pause, fail or exit at a named place, to test testers. It must have been started with --failpoints.
+    /// Make the node pause, fail or exit at a failpoint. Requires a node started with --failpoints.
     #[command(subcommand)]
     Failpoint(FailpointCommand),
 }
 
-/// What can be done with members.
+/// The membership commands.
 #[derive(Debug, Subcommand)]
 pub enum MembersVerb {
     /// List the members.
     List,
-    /// Add a member that receives the log and has no vote yet. Its node is started with --join.
+    /// Add a learner. Start its node with --join.
     Add {
-        /// Its id, above every id that ever was a member's (`last_id` of `list`).
+        /// The new id, which must be above `last_id` in the output of `list`.
         id: u64,
-        /// Where it is reached.
+        /// The new node's address.
         #[arg(value_name = "HOST:PORT")]
         address: String,
     },
-    /// Give a member a vote, as soon as it has caught up.
+    /// Promote a learner to voter once it has caught up.
     Promote {
-        /// Which.
+        /// The learner's id.
         id: u64,
     },
-    /// Remove a member. Stop its process afterwards; its id is never used again.
+    /// Remove a member, whose id can never be reused. Stop its process afterwards.
     Remove {
-        /// Which.
+        /// The member's id.
         id: u64,
     },
-    /// Several of these at once, by way of a joint configuration.
+    /// Make several changes at once, using joint consensus.
     Replace {
-        /// Members that get a vote.
+        /// Learners to promote.
         #[arg(long, value_name = "ID,…", value_delimiter = ',')]
         promote: Vec<u64>,
-        /// Members that are none any more.
+        /// Members to remove.
         #[arg(long, value_name = "ID,…", value_delimiter = ',')]
         remove: Vec<u64>,
-        /// Members that lose their vote.
+        /// Voters to demote to learners.
         #[arg(long, value_name = "ID,…", value_delimiter = ',')]
         demote: Vec<u64>,
     },
 }
 
-/// A verb was not carried out.
-#[allow(missing_docs, reason = "the messages say what it is")]
+/// A `ctl` command failed.
+#[allow(missing_docs, reason = "the error messages document the variants")]
 #[derive(Debug, Error)]
 pub enum CtlError {
     #[error(transparent)]
@@ -174,7 +174,7 @@ impl From<&CtlError> for Exit {
     }
 }
 
-/// Carries out a verb, and prints what the store answers.
+/// Runs a command and prints the reply.
 pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
     let CtlArguments { endpoints, timeout_ms, only, security, verb } = arguments;
     let security = Security::load(&security)?;
@@ -183,8 +183,8 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
         let options = ClientOptions { security: security.clone(), ..options };
         StoreClient::connect(endpoints.clone(), 0, options)
     };
-    // A change takes as long as it takes: nothing is won by giving an attempt up.
-    let patient = || ClientOptions { attempt_timeout_ms: timeout_ms, ..ClientOptions::default() };
+    // A membership change or transfer cannot be retried, so its one attempt gets the whole timeout.
+    let single_attempt = || ClientOptions { attempt_timeout_ms: timeout_ms, ..ClientOptions::default() };
     let node_at = |address: &str| StatusClient::with_security(address, &security);
     let mut node = node_at(&endpoints[0])?;
     let answer = match verb {
@@ -212,7 +212,9 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
             written(&client.write(compact, timeout).await?)
         }
         Verb::Members(verb) => match verb.change() {
-            Some(change) => changed(connect(patient())?.perform(Request::Change(change), timeout).await?),
+            Some(change) => {
+                changed(connect(single_attempt())?.perform(Request::Change(change), timeout).await?)
+            }
             None => {
                 let status = node.status(None, timeout).await?;
                 let leader = status.leader_address.as_deref().filter(|_| !only).map(node_at);
@@ -224,7 +226,7 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
             }
         },
         Verb::TransferLeader { id } => {
-            changed(connect(patient())?.perform(Request::Transfer(id.map(NodeId)), timeout).await?)
+            changed(connect(single_attempt())?.perform(Request::Transfer(id.map(NodeId)), timeout).await?)
         }
         Verb::Status => json!(node.status(None, timeout).await?),
         Verb::Snapshot => json!(node.take_snapshot(false, timeout).await?),
@@ -238,7 +240,7 @@ pub async fn run(arguments: CtlArguments) -> Result<(), CtlError> {
     Ok(())
 }
 
-/// Prints each revision that changes something, as it comes, until there were so many.
+/// Prints each revision's changes as they arrive, up to `count` revisions.
 async fn print_changes(mut watch: Watch, timeout: Duration, count: Option<u64>) -> Result<(), CtlError> {
     let mut printed = 0;
     while count != Some(printed) {
@@ -248,7 +250,7 @@ async fn print_changes(mut watch: Watch, timeout: Duration, count: Option<u64>) 
                 printed += 1;
             }
             Ok(WatchEvent::Through(_)) => {}
-            // That nothing has changed for a while does not end a watch, but that no node answers does.
+            // A timeout ends the watch only if no node is reachable.
             Err(WatchEnd::Timeout { .. }) if watch.is_connected() => {}
             Err(end) => return Err(end.into()),
         }
@@ -265,17 +267,17 @@ fn changes_of(changes: &RevisionChanges) -> Value {
     json!({ "revision": changes.revision, "changes": all })
 }
 
-/// The keys that begin so.
+/// Returns the range of keys with this prefix.
 fn with_prefix(prefix: &str) -> RangeQuery {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
-        *last += 1; // No text has the largest byte.
+        *last += 1; // UTF-8 never contains 0xff.
     }
     let end = (!end.is_empty()).then(|| Bytes::from(end));
     RangeQuery { start: Bytes::copy_from_slice(prefix.as_bytes()), end, limit: 0 }
 }
 
-/// The value of a key; null if the key does not exist.
+/// Returns the record's value as JSON, or null for a missing key.
 fn value(record: Option<&Arc<Record>>) -> Value {
     json!(record.map(|record| String::from_utf8_lossy(&record.value)))
 }
@@ -288,7 +290,7 @@ fn changed(success: Success) -> Value {
     match success {
         Success::MembershipChanged { index } => json!({ "index": index }),
         Success::Transferred { leader } => json!({ "leader": leader }),
-        other => unreachable!("the logic lets no {other:?} through for a change of the cluster"),
+        other => unreachable!("unexpected result of a cluster change: {other:?}"),
     }
 }
 
@@ -326,7 +328,7 @@ fn failpoint(status: &PointStatus) -> Value {
 }
 
 impl MembersVerb {
-    /// The change that it asks for; a list asks for none.
+    /// Returns the requested change, or `None` for `list`.
     fn change(self) -> Option<Change> {
         let ids = |ids: Vec<u64>| ids.into_iter().map(NodeId).collect();
         Some(match self {

@@ -1,4 +1,4 @@
-//! How the process ends. Each cause has its own code, so that whoever started it need not read the log: see [`Exit`].
+//! Exit codes. Each cause has its own, so that a supervisor need not parse the log.
 
 use std::process::ExitCode;
 
@@ -7,37 +7,37 @@ use crate::server::data_dir::DataDirError;
 use crate::server::failpoints::Reached;
 use crate::server::{Fatal, StartError};
 
-/// Why the process ends, as a number.
+/// The exit code of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// Stopped by SIGTERM or SIGINT, or did what was asked.
+    /// Stopped by SIGTERM or SIGINT, or the command succeeded.
     Success = 0,
-    /// Anything else.
+    /// Any other failure.
     Other = 1,
-    /// Wrong flags; other first members than those that the node was created with.
+    /// Invalid flags, or initial members that differ from those of the node's first start.
     Usage = 2,
-    /// Cannot listen: the address is in use, or not this machine's.
+    /// Cannot listen: the address is in use or not local.
     Listen = 3,
-    /// The data directory is another node's or another version's, in use, or not accessible.
+    /// The data directory is in use, is inaccessible, or belongs to another node or format version.
     DataDir = 4,
-    /// The log or a snapshot is damaged, incomplete, or another version's.
+    /// The log or a snapshot is corrupt, incomplete, or in another format version.
     Corrupt = 5,
     /// The disk is full.
     DiskFull = 6,
-    /// The disk failed (`fdatasync` above all).
+    /// A disk operation failed, typically `fdatasync`.
     DiskFailed = 7,
-    /// An invariant of Raft is broken, and no defect is switched on.
+    /// A Raft invariant was violated with no defect enabled.
     InvariantBroken = 8,
     /// A thread panicked: a bug.
     Panicked = 9,
-    /// The operating system refused what every program may ask for: a thread, a socket, a signal handler.
+    /// The operating system refused a thread, socket or signal handler.
     System = 10,
-    /// `ctl`: the store did not do it, and never will.
+    /// `ctl`: the operation definitely failed.
     DidNotHappen = 11,
-    /// `ctl`: nobody knows whether the store did it or will.
+    /// `ctl`: the outcome of the operation is unknown.
     MayHaveHappened = 12,
-    /// A failpoint ended the process, or gave the error that did.
+    /// A failpoint exited, or injected the fatal error.
     Failpoint = 14,
 }
 
@@ -84,7 +84,7 @@ impl From<&StartError> for Exit {
             StartError::Storage(error) => Exit::from(error),
             StartError::Raft(
                 labrys_raft::StartError::LogGap { .. }
-                | labrys_raft::StartError::TermsFall { .. }
+                | labrys_raft::StartError::TermsDecrease { .. }
                 | labrys_raft::StartError::AppliedBeforeSnapshot { .. }
                 | labrys_raft::StartError::AppliedBeyondLog { .. },
             ) => Exit::Corrupt,

@@ -1,4 +1,5 @@
-//! The binary: one node, or a client's part. See `labrys-store --help`, and `labrys_store::{exit, logging}` for exit codes and log lines.
+//! The `labrys-store` binary: runs a node or a `ctl` command. See `labrys_store::{exit, logging}` for exit codes and
+//! log events.
 
 use std::error::Error;
 use std::io::Write;
@@ -25,13 +26,13 @@ fn run() -> Exit {
     };
     match arguments.command {
         Some(Command::Defects) => return list_defects(),
-        Some(Command::Ctl(arguments)) => return ask(*arguments),
+        Some(Command::Ctl(arguments)) => return run_ctl(*arguments),
         None => {}
     }
     let allows = |variable: &str| std::env::var_os(variable).is_some_and(|value| value == "1");
     let options = match resolve(arguments.flags, allows) {
         Ok(options) => options,
-        Err(error) => return complain(Exit::Usage, &error),
+        Err(error) => return print_error(Exit::Usage, &error),
     };
     logging::start();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
@@ -41,11 +42,11 @@ fn run() -> Exit {
             runtime.shutdown_background();
             exit
         }
-        Err(error) => complain(Exit::System, &error),
+        Err(error) => print_error(Exit::System, &error),
     }
 }
 
-/// Errors of use are one line; what `--help` and `--version` print goes to stdout.
+/// Prints a usage error as one line on stderr, or the output of `--help` or `--version` on stdout.
 fn usage(error: &clap::Error) -> Exit {
     if !error.use_stderr() {
         return if error.print().is_ok() { Exit::Success } else { Exit::Other };
@@ -57,7 +58,7 @@ fn usage(error: &clap::Error) -> Exit {
     Exit::Usage
 }
 
-fn complain(exit: Exit, error: &dyn Error) -> Exit {
+fn print_error(exit: Exit, error: &dyn Error) -> Exit {
     eprintln!("error: {error}");
     exit
 }
@@ -71,15 +72,14 @@ fn list_defects() -> Exit {
     }
 }
 
-/// A client's part.
-fn ask(arguments: CtlArguments) -> Exit {
+fn run_ctl(arguments: CtlArguments) -> Exit {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return complain(Exit::System, &error),
+        Err(error) => return print_error(Exit::System, &error),
     };
     match runtime.block_on(ctl::run(arguments)) {
         Ok(()) => Exit::Success,
-        Err(error) => complain(Exit::from(&error), &error),
+        Err(error) => print_error(Exit::from(&error), &error),
     }
 }
 
@@ -108,12 +108,12 @@ async fn serve(options: &ServerOptions) -> Exit {
         _ = interrupt.recv() => return stop(node, server).await,
     };
     let exit = failed(node, &failure);
-    // Nothing may be acknowledged any more: end at once, whatever is still on its way.
+    // Exit immediately, so that nothing more is acknowledged.
     std::process::exit(exit as i32);
 }
 
 async fn stop(node: u64, server: Server) -> Exit {
-    info!(event = "stopping", node, "stopping, as asked");
+    info!(event = "stopping", node, "stopping on a signal");
     match server.stop().await {
         Ok(()) => {
             info!(event = "stopped", node, "stopped");

@@ -14,20 +14,20 @@ use crate::ctl::CtlArguments;
 use crate::security::{Security, SecurityError, SecurityFiles};
 use crate::server::ServerOptions;
 
-/// Must be `1` in the environment before a defect can be switched on.
+/// Environment variable that must be `1` to enable defects.
 pub const DEFECTS_VARIABLE: &str = "LABRYS_DEFECTS";
 
-/// Must be `1` in the environment before a node takes commands about how wrong its clock is to run.
+/// Environment variable that must be `1` to enable clock faults.
 pub const CLOCK_FAULTS_VARIABLE: &str = "LABRYS_CLOCK_FAULTS";
 
-/// Must be `1` in the environment before a node takes commands for its failpoints.
+/// Environment variable that must be `1` to enable failpoints.
 pub const FAILPOINTS_VARIABLE: &str = "LABRYS_FAILPOINTS";
 
 /// A node of the reference store: a Raft-replicated key-value store.
 #[derive(Debug, Parser)]
 #[command(name = "labrys-store", version, args_conflicts_with_subcommands = true)]
 pub struct Arguments {
-    /// What to do instead of serving.
+    /// A command to run instead of a node.
     #[command(subcommand)]
     pub command: Option<Command>,
     /// The flags of a node.
@@ -35,16 +35,16 @@ pub struct Arguments {
     pub flags: Flags,
 }
 
-/// What to do instead of serving.
+/// The commands that run instead of a node.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// List the defects that can be enabled to test testers, and what each does wrong.
+    /// List the deliberate bugs that --defect can enable.
     Defects,
-    /// Ask a cluster: read, write, watch, change its members, move its leadership.
+    /// Read, write, watch and administer a cluster.
     Ctl(Box<CtlArguments>),
 }
 
-/// What a node can be told.
+/// The flags of a node.
 #[derive(Debug, Parser)]
 pub struct Flags {
     /// This node's id, from 1.
@@ -56,62 +56,63 @@ pub struct Flags {
     /// The addresses of all nodes, this one included.
     #[arg(long, value_name = "ID=HOST:PORT,…", value_parser = parse_peers)]
     pub peers: Option<BTreeMap<u64, String>>,
-    /// Wait, with an empty data directory, to be added to a cluster; --peers needs this node's own address only. Has no effect
-    /// once the log says who the members are.
+    /// Start empty and wait to be added to a cluster; --peers then needs only this node's address. Ignored once the log
+    /// contains a configuration.
     #[arg(long)]
     pub join: bool,
-    /// Where this node keeps its log.
+    /// Directory for the log and snapshots.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// A follower that receives nothing for once to twice this time starts an election. A leader sends something six times as often.
+    /// A follower starts an election after one to two timeouts without a leader. The heartbeat interval is a sixth of
+    /// this.
     #[arg(long, value_name = "MS", default_value_t = 300)]
     pub election_timeout_ms: u64,
-    /// Ask for votes only after a pre-vote, which changes no term.
+    /// Run a pre-vote before incrementing the term.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = true)]
     pub pre_vote: bool,
-    /// A leader that has no answer of a majority for an election timeout steps down.
+    /// Step down as leader after an election timeout without replies from a majority.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = true)]
     pub check_quorum: bool,
-    /// No node's clock runs faster than another's by more than this: what leases rest on.
+    /// Bound on the rate difference between the nodes' clocks. Lease reads depend on it.
     #[arg(long, value_name = "PERCENT", default_value_t = 10)]
     pub max_clock_drift_percent: u64,
-    /// A new segment of the log is begun at this size.
+    /// Size at which a new log segment is started.
     #[arg(long, value_name = "BYTES", default_value_t = 64 * 1024 * 1024)]
     pub segment_bytes: u64,
-    /// A snapshot is taken after so many entries, or 64 MiB of them.
+    /// Take a snapshot after this many entries, or after 64 MiB of entries.
     #[arg(long, value_name = "NUMBER", default_value_t = 1_000_000)]
     pub snapshot_entries: u64,
-    /// So many entries that a snapshot contains stay in the log, for followers that are a little behind.
+    /// Entries to retain in the log after a snapshot, for slightly lagging followers.
     #[arg(long, value_name = "NUMBER", default_value_t = 5000)]
     pub kept_entries: u64,
-    /// A session ends if it is not used for this long; the same on all nodes. The next write of its client is refused.
+    /// Idle time after which a client session expires. Must be the same on all nodes.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 3_600_000)]
     pub session_ttl_ms: u64,
-    /// Most requests that wait for their answers at a time; more are refused.
+    /// Maximum pending requests; further ones are refused.
     #[arg(long, value_name = "NUMBER", default_value = "8192")]
     pub max_inflight_requests: NonZeroUsize,
     /// Serve /metrics (for Prometheus) and /health at this address, over plain HTTP.
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics_listen: Option<String>,
-    /// Who may talk to this node. Its peers need the same.
+    /// TLS and token options, which must be compatible across nodes.
     #[command(flatten)]
     pub security: SecurityFiles,
     /// File with a second token, required for Raft traffic only. Give it to every node and to no client.
     #[arg(long, value_name = "FILE")]
     pub peer_token_file: Option<PathBuf>,
-    /// Seed of the randomised election timeouts [default: drawn from the system].
+    /// Seed for the election jitter [default: random].
     #[arg(long, value_name = "NUMBER")]
     pub seed: Option<u64>,
-    /// Enable a bug, to test testers; may be repeated. Refused unless LABRYS_DEFECTS=1.
+    /// Enable a deliberate bug; may be repeated. For testing only: requires LABRYS_DEFECTS=1.
     #[arg(long, value_name = "NAME")]
     pub defect: Vec<Defect>,
-    /// Let the clock run as wrong as this file says, to test testers. Refused unless LABRYS_CLOCK_FAULTS=1.
+    /// Inject the clock faults described in this file. For testing only: requires LABRYS_CLOCK_FAULTS=1.
     #[arg(long, value_name = "FILE")]
     pub clock_file: Option<PathBuf>,
-    /// Count by the machine's wall clock, which can be set, to test testers. Refused unless LABRYS_CLOCK_FAULTS=1.
+    /// Use the wall clock instead of the monotonic clock. For testing only: requires LABRYS_CLOCK_FAULTS=1.
     #[arg(long, conflicts_with = "clock_file")]
     pub wall_clock: bool,
-    /// Take commands to pause, fail or exit at named places (ctl failpoint), to test testers. Refused unless LABRYS_FAILPOINTS=1.
+    /// Accept `ctl failpoint` commands. For testing only: requires LABRYS_FAILPOINTS=1.
     #[arg(long)]
     pub failpoints: bool,
 }
@@ -125,14 +126,14 @@ fn parse_peers(text: &str) -> Result<BTreeMap<u64, String>, String> {
             id.parse::<u64>().ok().filter(|id| *id > 0).ok_or_else(|| format!("`{id}` is not a node id"))?;
         Remote::new(address, &Security::default()).map_err(|error| error.to_string())?;
         if peers.insert(id, address.to_owned()).is_some() {
-            return Err(format!("node {id} is there twice"));
+            return Err(format!("node {id} is listed twice"));
         }
     }
     Ok(peers)
 }
 
-/// The options make no sense.
-#[allow(missing_docs, reason = "the messages say what it is")]
+/// The flags are incomplete or inconsistent.
+#[allow(missing_docs, reason = "the error messages document the variants")]
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum OptionsError {
     #[error("--{0} is required")]
@@ -141,12 +142,12 @@ pub enum OptionsError {
     Security(#[from] SecurityError),
     #[error("node {0} is not in --peers")]
     NotAPeer(u64),
-    /// It breaks the store on purpose, which must not happen by accident.
-    #[error("--{flag} is for testing testers, and refused unless the environment says {variable}=1")]
+    /// The flag deliberately breaks the store, so it needs an explicit opt-in.
+    #[error("--{flag} is for testing only and requires {variable}=1 in the environment")]
     NotAllowed { flag: &'static str, variable: &'static str },
 }
 
-/// What a process needs to serve. `allows` says whether a variable of the environment is set.
+/// Validates the flags and builds the server's options. `allows` returns whether an opt-in environment variable is set.
 pub fn resolve(flags: Flags, allows: impl Fn(&str) -> bool) -> Result<ServerOptions, OptionsError> {
     for (is_set, flag, variable) in [
         (!flags.defect.is_empty(), "defect", DEFECTS_VARIABLE),

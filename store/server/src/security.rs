@@ -1,10 +1,10 @@
-//! Who may talk to a node, and to whom a node or a client is willing to talk: TLS and a token. Both are optional, and are read from
-//! files when a process starts. A node uses the same files for its clients and for its links to the peers.
+//! Authentication: optional mutual TLS and bearer tokens, loaded from files at startup. A node uses the same files as a
+//! server and on its links to peers.
 //!
-//! - TLS (1.2 and 1.3, by rustls) is mutual: each side proves that it has a key whose certificate the CA signed. Besides, a client
-//!   checks that the certificate names the host that it wanted, as a DNS name or an IP address.
-//! - The token is a secret that each call carries: `authorization: Bearer TOKEN` (RFC 6750, section 2.1). A node looks at it before it
-//!   reads anything else of a call. Without TLS, it can be read on the network.
+//! - TLS (1.2 and 1.3, by rustls): each side presents a certificate signed by the CA. The client also verifies the
+//!   server's DNS name or IP address.
+//! - Token: each call carries `authorization: Bearer TOKEN` (RFC 6750, section 2.1), which the node checks before it
+//!   reads the request. Without TLS, the token is visible on the network.
 //!
 //! Raft traffic also needs a peer's credentials: see [`Security::admit_peer`]. Clients have no roles: each may make every other call.
 
@@ -28,30 +28,29 @@ use tonic::{Request, Status};
 
 use crate::client::transport::chain;
 
-/// A client that connects and then says nothing is given up after this time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const AUTHORIZATION: &str = "authorization";
 const PEER_AUTHORIZATION: &str = "labrys-peer-authorization";
 
-/// Where certificate, key, CA and token are: flags of a node and of `ctl`.
+/// The TLS and token flags, shared by nodes and `ctl`.
 #[derive(Args, Clone, Debug, Default)]
 pub struct SecurityFiles {
-    /// The certificate to present, in PEM; its intermediates follow it.
+    /// Certificate to present, in PEM, followed by its intermediates.
     #[arg(long, value_name = "FILE", requires = "tls_key", requires = "tls_ca")]
     pub tls_certificate: Option<PathBuf>,
     /// The private key of the certificate, in PEM.
     #[arg(long, value_name = "FILE", requires = "tls_certificate")]
     pub tls_key: Option<PathBuf>,
-    /// The CA that must have signed the certificate of the other side, in PEM. Enables TLS.
+    /// CA that signs the other side's certificate, in PEM. Enables TLS.
     #[arg(long, value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
-    /// A file with one word that each call must carry.
+    /// File with a token that every call must carry.
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
 }
 
-/// A file is of no use.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// A credentials file cannot be used.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("--{flag} {file}: {problem}")]
 pub struct SecurityError {
@@ -60,7 +59,7 @@ pub struct SecurityError {
     pub problem: String,
 }
 
-/// What was read from the files. By default neither TLS nor a token.
+/// Loaded credentials. The default has neither TLS nor a token.
 #[derive(Clone, Default)]
 pub struct Security {
     identity: Option<Identity>,
@@ -72,21 +71,21 @@ pub struct Security {
 }
 
 impl fmt::Debug for Security {
-    /// Without the secrets.
+    /// Omits the secrets.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("Security(…)")
     }
 }
 
 impl Security {
-    /// Reads the files, and tries them once, so that what is wrong with them is known before anything is connected.
+    /// Loads and validates the files, so that errors surface before the first connection.
     pub fn load(files: &SecurityFiles) -> Result<Security, SecurityError> {
         let ca = read("tls-ca", files.tls_ca.as_deref(), "BEGIN CERTIFICATE")?.map(Certificate::from_pem);
         let certificate = read("tls-certificate", files.tls_certificate.as_deref(), "BEGIN CERTIFICATE")?;
         let key = read("tls-key", files.tls_key.as_deref(), "PRIVATE KEY")?;
         let identity = certificate.zip(key).map(|(certificate, key)| Identity::from_pem(certificate, key));
         let token = Token::load("token-file", files.token_file.as_deref(), AUTHORIZATION)?;
-        let flawed = |flag, file: &Option<PathBuf>, problem| SecurityError {
+        let invalid = |flag, file: &Option<PathBuf>, problem| SecurityError {
             flag,
             file: file.clone().unwrap_or_default(),
             problem,
@@ -94,15 +93,15 @@ impl Security {
         let fits = |config| Endpoint::from_static("https://localhost").tls_config(config).map(drop);
         if let Some(ca) = &ca {
             fits(ClientTlsConfig::new().ca_certificate(ca.clone()))
-                .map_err(|error| flawed("tls-ca", &files.tls_ca, chain(&error)))?;
+                .map_err(|error| invalid("tls-ca", &files.tls_ca, chain(&error)))?;
         }
         if let Some(identity) = &identity {
             fits(ClientTlsConfig::new().identity(identity.clone()))
-                .map_err(|error| flawed("tls-certificate", &files.tls_certificate, chain(&error)))?;
+                .map_err(|error| invalid("tls-certificate", &files.tls_certificate, chain(&error)))?;
         }
         let peer_verifier = ca.as_ref().map(server_verifier).transpose();
         let peer_verifier =
-            peer_verifier.map_err(|error| flawed("tls-ca", &files.tls_ca, error.to_string()))?;
+            peer_verifier.map_err(|error| invalid("tls-ca", &files.tls_ca, error.to_string()))?;
         Ok(Security { identity, ca, token, peer_token: Token::default(), peer_verifier })
     }
 
@@ -111,13 +110,13 @@ impl Security {
         Ok(Security { peer_token: Token::load("peer-token-file", file, PEER_AUTHORIZATION)?, ..self })
     }
 
-    /// For a node; `None`: it talks in plain text.
+    /// Returns the server's TLS configuration, or `None` for plaintext.
     pub fn server_tls(&self) -> Option<ServerTlsConfig> {
         let (identity, ca) = (self.identity.clone()?, self.ca.clone()?);
         Some(ServerTlsConfig::new().identity(identity).client_ca_root(ca).timeout(HANDSHAKE_TIMEOUT))
     }
 
-    /// For a client; `None`: it talks in plain text.
+    /// Returns the client's TLS configuration, or `None` for plaintext.
     pub fn client_tls(&self) -> Option<ClientTlsConfig> {
         let config = ClientTlsConfig::new().ca_certificate(self.ca.clone()?);
         Some(match &self.identity {
@@ -126,7 +125,7 @@ impl Security {
         })
     }
 
-    /// What a client's calls carry.
+    /// Returns the token that a client adds to its calls.
     pub fn token(&self) -> Token {
         self.token.clone()
     }
@@ -219,7 +218,7 @@ impl Interceptor for Token {
     }
 }
 
-/// The text of the file that a flag names, which must have `mark` in it.
+/// Reads the file given for `flag`, and checks that it contains `mark`.
 fn read(flag: &'static str, file: Option<&Path>, mark: &str) -> Result<Option<String>, SecurityError> {
     let Some(file) = file else { return Ok(None) };
     let problem = match std::fs::read_to_string(file) {
@@ -230,16 +229,19 @@ fn read(flag: &'static str, file: Option<&Path>, mark: &str) -> Result<Option<St
     Err(SecurityError { flag, file: file.to_owned(), problem })
 }
 
-/// What to do about a failed handshake, of which this side sees only that.
+/// Returns advice for a TLS handshake error.
 pub fn hint(error: &str) -> Option<&'static str> {
     const HINTS: [(&str, &str); 6] = [
-        ("InvalidContentType", "the other side talks in plain text. Start it with --tls-certificate"),
-        ("CertificateRequired", "the other side wants a certificate. Give --tls-certificate and --tls-key"),
+        ("InvalidContentType", "the other side uses plaintext. Start it with --tls-certificate"),
+        (
+            "CertificateRequired",
+            "the other side requires a certificate. Give --tls-certificate and --tls-key",
+        ),
         ("UnknownIssuer", "the CA in --tls-ca has not signed the certificate of the other side"),
         ("UnknownCA", "the CA of the other side has not signed the certificate in --tls-certificate"),
-        ("NotValidForName", "the certificate of the other side is for other hosts than the address"),
+        ("NotValidForName", "the other side's certificate is not valid for its address"),
         // An HTTP/2 client reads a TLS alert as the beginning of a frame.
-        ("FRAME_SIZE_ERROR", "the other side may want TLS. Give --tls-ca"),
+        ("FRAME_SIZE_ERROR", "the other side may require TLS. Give --tls-ca"),
     ];
     HINTS.iter().find(|(sign, _)| error.contains(sign)).map(|(_, hint)| *hint)
 }

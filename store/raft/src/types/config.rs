@@ -1,61 +1,59 @@
-//! How a node behaves.
+//! Node configuration.
 
 use super::numbers::NodeId;
 use crate::defects::Defects;
 use crate::membership::Membership;
 
-/// How a node behaves. Times are in milliseconds of the driver's clock.
+/// Configuration of a node. Times are in milliseconds on the driver's clock.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node.
+    /// This node's id.
     pub id: NodeId,
-    /// The configuration before the first entry of the log, the same for all nodes with which a cluster begins, and the same in
-    /// all lives of a node: the driver keeps it on disk from the first start on, like the hard state. Empty for a
-    /// node that is added later: it starts with nothing, learns everything from the log, and waits until then. What the log
-    /// says later wins; so does the newest snapshot, which carries the configuration in effect where it stands.
+    /// The configuration before the first log entry. It must be identical on all founding nodes and across restarts, so
+    /// the driver persists it at the first start. Empty for a node that joins later and learns its cluster from the
+    /// log. Any configuration in the log or a snapshot overrides it.
     pub initial: Membership,
-    /// A follower that receives nothing for a random time of one to five quarters of this campaigns; of one to two times this
-    /// after campaigns that did not find a leader.
+    /// A follower starts an election after a random silence of 1 to 1.25 times this timeout, or up to twice this
+    /// timeout after failed campaigns.
     pub election_timeout_ms: u64,
-    /// A leader sends something to every follower at least this often.
+    /// Maximum interval between messages from the leader to each follower.
     pub heartbeat_interval_ms: u64,
-    /// Most entries in one append message.
+    /// Maximum entries per append message.
     pub max_batch_entries: usize,
-    /// Most payload bytes in one append message (one entry always fits).
+    /// Maximum payload bytes per append message. A single larger entry is still sent.
     pub max_batch_bytes: usize,
-    /// Most append messages on their way to one follower without an answer.
+    /// Maximum unacknowledged append messages per follower.
     pub max_inflight_batches: usize,
-    /// How many entries that a snapshot contains stay in the log all the same, for followers that are a little behind; fewer, if
-    /// these have more than 64 MiB.
+    /// Number of entries to retain in the log after a snapshot covers them, for slightly lagging followers. Capped at
+    /// 64 MiB.
     pub kept_entries: u64,
-    /// Most bytes of a snapshot in one message.
+    /// Maximum snapshot bytes per message.
     pub snapshot_chunk_bytes: u64,
-    /// Most proposals and reads waiting at once; more are refused with [`crate::RefusalReason::Overloaded`].
+    /// Maximum pending proposals and reads. Further ones are refused with [`crate::RefusalReason::Overloaded`].
     pub max_pending: usize,
-    /// Ask for votes only after a trial round that changes no term (thesis 9.6).
+    /// Enables pre-vote: a node increments its term only after a majority has said that it would vote for it (thesis
+    /// 9.6).
     pub pre_vote: bool,
     /// A leader that has not heard from a majority for an election timeout steps down (thesis 6.2).
     pub check_quorum: bool,
-    /// How many further election timeouts this node waits before it campaigns, so that others are elected first where they
-    /// can be: a priority, of which 0 is the highest. Nothing but the time to an election hangs on it.
+    /// Extra election timeouts to wait before campaigning, so that other nodes are preferred as leader. 0 is the
+    /// highest priority. Affects only timing, never safety.
     pub election_handicap: u64,
-    /// Whether reads under a lease are answered so (they are confirmed by a round otherwise). To be the same on all nodes, with
-    /// `check_quorum` on: a node that restarts keeps what it may have promised a leader before, and votes for nobody for an
-    /// election timeout.
+    /// Enables lease reads; otherwise they fall back to ReadIndex. Requires `check_quorum`, and must be the same on all
+    /// nodes: a restarted node honours any lease that it may have granted by not voting for one election timeout.
     pub lease_reads: bool,
-    /// No node's clock runs faster than another's by more than this, in percent.
+    /// Bound on how much faster one node's clock may run than another's.
     pub max_clock_drift_percent: u64,
-    /// Another number in each life of this node, so that no answer to an earlier one is taken for an answer to this one.
+    /// A number that differs after each restart, so that replies to an earlier incarnation are recognized as stale.
     pub incarnation: u64,
-    /// Seed of the randomised timeouts.
+    /// Seed for the election jitter.
     pub seed: u64,
-    /// Bugs switched on, for testing testers.
+    /// Enabled defects, for testing consistency testers.
     pub defects: Defects,
 }
 
 impl Config {
-    /// Node `id` of a cluster that begins with `initial`, in its first life, with timeouts for nodes of one process: what tests and
-    /// benches change as they need it.
+    /// Returns a configuration for tests and benchmarks, with timeouts suited to an in-process cluster.
     pub fn new(id: NodeId, initial: Membership) -> Config {
         Config {
             id,

@@ -1,4 +1,4 @@
-//! What a driver has to do.
+//! Effects: the output of a step.
 
 use bytes::Bytes;
 
@@ -8,99 +8,98 @@ use super::status::Role;
 use super::storage::{Entry, PersistBatch, Snapshot};
 use crate::membership::{ChangeRefusal, Membership};
 
-/// What the driver must do, in the order given.
+/// An action that the driver must perform. Effects are performed in order.
 ///
-/// # Duties
+/// # Driver contract
 ///
-/// - **Durability before promises is not the driver's burden**: a message that promises something (a vote, an
-///   acknowledgement of entries) is withheld inside the node until [`crate::Input::Persisted`] names the batch that it rests on.
-///   So `Send` may be carried out at once, in parallel with any `Persist` (a leader's entries travel while its own disk
-///   is still writing, thesis 10.2.1), and the wrong order cannot be expressed.
-/// - `Persist` batches are made durable in order; `Persisted` is given only after `fdatasync` returned without error. If it
-///   returns an error the process ends: the kernel may have dropped the pages, and a second try proves nothing.
-/// - `Apply` and `RestoreSnapshot` are carried out in order. An answer is given to a client only when its effect says so.
-/// - A driver may crash between any two effects and restarts from [`crate::Recovered`] and nothing else.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// - **The node orders messages after the writes that they depend on.** It withholds votes and acknowledgements until
+///   [`crate::Input::Persisted`] reports their batch. The driver may therefore perform `Send` immediately, in parallel
+///   with any `Persist` (a leader replicates while its own disk is still writing, thesis 10.2.1).
+/// - `Persist` batches become durable in order. Report `Persisted` only after `fdatasync` has succeeded. If it fails,
+///   exit: the kernel may have dropped the dirty pages, so a successful retry proves nothing.
+/// - Perform `Apply` and `RestoreSnapshot` in order. Reply to a client only when an effect says so.
+/// - The driver may crash between any two effects. It restarts from [`crate::Recovered`] alone.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Make this durable, then give [`crate::Input::Persisted`].
+    /// Make the batch durable, then report [`crate::Input::Persisted`].
     Persist(PersistBatch),
-    /// Give this to the network. It may be lost.
+    /// Send the message. It may be lost.
     Send(Message),
-    /// These consecutive entries are committed: apply them in order, answer the proposals among them (those with a token, which were
-    /// made here in this life), then give [`crate::Input::Applied`].
+    /// Apply these consecutive committed entries in order, reply to those with a token (proposed by this incarnation),
+    /// then report [`crate::Input::Applied`].
     Apply { entries: Vec<(Entry, Option<Token>)> },
-    /// Replace the state machine by what the durable `snapshot` holds, then give [`crate::Input::Applied`] with its index.
+    /// Restore the state machine from the durable `snapshot`, then report [`crate::Input::Applied`] with its index.
     RestoreSnapshot { snapshot: Snapshot },
-    /// Read `length` bytes from `offset` on of the durable snapshot of `index`, which has them, then give
-    /// [`crate::Input::SnapshotChunkRead`]. If it was dropped meanwhile ([`crate::Effect::DropSnapshots`]), the bytes are not wanted any
-    /// more. They are for `to`.
+    /// Read `length` bytes at `offset` of the durable snapshot `index` for follower `to`, then report
+    /// [`crate::Input::SnapshotChunkRead`]. The range is always in bounds. Skip the read if the snapshot has since been
+    /// dropped ([`crate::Effect::DropSnapshots`]).
     ReadSnapshotChunk { to: NodeId, index: LogIndex, offset: u64, length: u64 },
-    /// Keep these bytes, at least one, of a snapshot that is being received. They follow the ones before, or begin it again if `offset`
-    /// is 0. Then give [`crate::Input::SnapshotChunkWritten`]. If they are the last ones, check length and checksum first, make the
-    /// whole durable, and give [`crate::Input::SnapshotStored`] or [`crate::Input::SnapshotDamaged`].
+    /// Write a non-empty chunk of an incoming snapshot, then report [`crate::Input::SnapshotChunkWritten`]. The chunk
+    /// follows the previous one, or restarts the snapshot if `offset` is 0. After the last chunk, verify length and
+    /// checksum, sync, and report [`crate::Input::SnapshotStored`] or [`crate::Input::SnapshotDamaged`].
     ///
-    /// Of each snapshot at most one of these is on its way at a time, and a driver need keep no snapshot but the last one that
-    /// was begun. What is not complete is worth nothing after a crash.
+    /// At most one chunk per snapshot is outstanding, and only the most recently started snapshot must be kept. A
+    /// partial snapshot can be discarded after a crash.
     WriteSnapshotChunk { snapshot: Snapshot, offset: u64, data: Bytes },
-    /// The log up to and including `up_to` is not needed any more. The driver may keep any part of the end of that.
+    /// The log up to and including `up_to` is no longer needed. The driver may retain any suffix of that range.
     CompactLog { up_to: LogIndex },
-    /// Snapshots with an index below this one are not needed any more.
+    /// Snapshots with an index below `below` are no longer needed.
     DropSnapshots { below: LogIndex },
-    /// The read may be answered from the state machine now, before the next input is handed in. In every mode but
-    /// [`crate::ReadMode::Local`] the state machine has applied everything that was committed when the read arrived, up to `index`.
+    /// Serve the read from the state machine now, before the next input. In every mode except
+    /// [`crate::ReadMode::Local`], the state machine has applied `index`, which covers everything committed when the
+    /// read arrived.
     ///
-    /// With `valid_until_ms` it is a read under a lease: read the state machine first, and *then* the clock; only if that is still
-    /// before this time, what was read was current. Otherwise the process was stopped in between: give the answer up. (The other order
-    /// proves nothing: the process may be stopped between looking at the clock and reading.)
+    /// `valid_until_ms` is set for a lease read. Read the state machine first and the clock *afterwards*, and discard
+    /// the result unless the clock is still before this time. The opposite order is unsafe: the process may be paused
+    /// between the two.
     ReadReady { token: Token, index: LogIndex, valid_until_ms: Option<u64> },
-    /// The transfer of leadership has succeeded: its target leads.
+    /// The leadership transfer succeeded.
     TransferDone { token: Token, leader: NodeId },
-    /// The proposal, read, change or transfer ends here without having been carried out, or without this node's knowing. The reason
-    /// decides whether the client may take it as "did not happen".
+    /// The proposal, read, membership change or transfer failed or has an unknown outcome; `reason` says which.
     Refused { token: Token, reason: RefusalReason },
     /// The role, term or known leader changed. For logs, metrics and redirection.
     RoleChanged { term: Term, role: Role, leader: Option<NodeId> },
-    /// Another configuration is in effect (not necessarily committed): peers may have to be reached elsewhere. `index` is that of its
-    /// entry; 0: the one from before the log.
+    /// A new configuration is active, though not necessarily committed. `index` is its log index, or 0 for the initial
+    /// one.
     MembershipChanged { index: LogIndex, membership: Box<Membership> },
-    /// Another node says that this one is a member of the cluster no more. It does not campaign from now on, unless a leader is
-    /// heard from after all. The driver tells the operator.
+    /// Another node reported that this one was removed from the cluster. It stops campaigning until it hears from a
+    /// leader again. The driver should notify the operator.
     RemovedFromCluster,
-    /// An invariant of Raft is broken. Without defects this cannot happen: the driver ends the process. With a defect
-    /// switched on the node carries on as a system without the assertion would, and the driver logs it.
+    /// A Raft invariant was violated. Without defects the driver must exit. With a defect enabled, the node continues
+    /// as if the assertion did not exist, and the driver only logs it.
     InvariantBroken { what: String },
-    /// A follower no longer has what it acknowledged to this leader, everything up to `acknowledged`: its disk was emptied or replaced,
-    /// or lies. The leader sends it everything again; but what was committed with its help may have too few copies, and it may vote for
-    /// a candidate without it. The driver tells the operator.
+    /// A follower lost entries that it had acknowledged, up to `acknowledged`: its disk was wiped, replaced, or lied.
+    /// The leader resends them, but committed entries may now be under-replicated, and the follower may vote for a
+    /// candidate that lacks them. The driver should notify the operator.
     FollowerLostLog { follower: NodeId, acknowledged: LogIndex },
 }
 
-/// Why a proposal or read was not carried out.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// The reason for an [`Effect::Refused`].
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalReason {
-    /// *Definite.* This node is not the leader and did not append it. Who is, as far as known.
+    /// *Definite.* This node is not the leader. `leader` is a redirection hint.
     NotLeader { leader: Option<NodeId> },
-    /// *Definite.* The membership cannot be changed so, or not now.
+    /// *Definite.* The membership change is invalid, or not possible yet.
     ChangeRefused(ChangeRefusal),
-    /// *Definite.* This node is handing leadership over and appends nothing.
+    /// *Definite.* A leadership transfer is in progress.
     Transferring { to: NodeId },
-    /// Of a transfer: its target did not take over within an election timeout, and this node serves again. *Indefinite*: the
-    /// target may have been told, late, and may take over yet.
-    TransferGivenUp,
-    /// *Definite.* Too much is waiting already.
+    /// *Indefinite.* The transfer's target did not take over within an election timeout, and this node has resumed
+    /// serving. The target may still take over.
+    TransferTimedOut,
+    /// *Definite.* Too many requests are pending.
     Overloaded,
-    /// *Definite.* Another entry was committed in its place.
+    /// *Definite.* Another entry was committed at the proposal's index.
     Superseded,
-    /// *Indefinite* for a proposal (its entry may still be committed by the next leader), definite for a read, which
-    /// changes nothing: leadership was lost while it waited.
+    /// Leadership was lost while the request was pending. *Indefinite* for a proposal, which the next leader may still
+    /// commit; definite for a read.
     LeadershipLost,
 }
 
 impl RefusalReason {
-    /// Whether a *proposal* refused for this reason is known never to take effect.
+    /// Returns whether a *proposal* refused for this reason is guaranteed never to take effect.
     pub fn is_definite(self) -> bool {
-        !matches!(self, RefusalReason::LeadershipLost | RefusalReason::TransferGivenUp)
+        !matches!(self, RefusalReason::LeadershipLost | RefusalReason::TransferTimedOut)
     }
 }

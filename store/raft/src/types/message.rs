@@ -1,4 +1,4 @@
-//! What nodes say to each other.
+//! Messages between nodes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,71 +6,71 @@ use serde::{Deserialize, Serialize};
 use super::numbers::{LogIndex, NodeId, Term};
 use super::storage::{Entry, Snapshot};
 
-/// A message from node to node. `term` is the sender's term, except in a pre-vote request and its grant, where it is the
-/// term that the candidate would have.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// A message between two nodes.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Message {
     pub from: NodeId,
     pub to: NodeId,
-    /// See above.
+    /// The sender's term. In a pre-vote request and its grant, the term that the candidate would campaign in.
     pub term: Term,
     pub body: MessageBody,
 }
 
-/// What a message says. Of a candidate, `last_index` and `last_term` are those of its last entry. A `round` is one of leadership
-/// confirmation, for ReadIndex and check-quorum: it grows, and an answer counts for the one that it names.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// The content of a [`Message`].
+///
+/// `last_index` and `last_term` describe a candidate's last entry. `round` numbers the leader's heartbeat rounds, which
+/// confirm its leadership for ReadIndex and check-quorum; a reply echoes the round that it answers.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MessageBody {
-    /// Would you vote for me? (thesis 9.6)
+    /// Asks whether the receiver would grant its vote (thesis 9.6).
     PreVote { last_index: LogIndex, last_term: Term },
-    /// Answer to a pre-vote.
+    /// Reply to `PreVote`.
     PreVoteReply { granted: bool },
-    /// RequestVote (paper, Figure 2). With `is_transfer`, the leader itself has asked the candidate to take over: the request is heeded
-    /// although that leader lives.
+    /// RequestVote (paper, Figure 2). `is_transfer` marks an election that the leader requested, which voters accept
+    /// even though they have a live leader.
     Vote { last_index: LogIndex, last_term: Term, is_transfer: bool },
-    /// Answer to a request for a vote, of a trial round or not: the sender of that is a member no more, by a configuration that is
-    /// committed. Of any term.
+    /// Reply to `PreVote` or `Vote`: a committed configuration has removed the candidate. Valid in any term.
     Removed,
-    /// Answer to a vote request.
+    /// Reply to `Vote`.
     VoteReply { granted: bool },
-    /// AppendEntries (paper, Figure 2): consecutive entries after the one at `prev_index` of `prev_term`, and the leader's commit index.
-    /// Without entries, a heartbeat or a probe, which checks `prev` all the same.
+    /// AppendEntries (paper, Figure 2). Without entries it is a heartbeat or probe, which still undergoes the log
+    /// consistency check.
     Append { prev_index: LogIndex, prev_term: Term, entries: Vec<Entry>, commit: LogIndex, round: u64 },
-    /// Answer to an append. `Ok(match)`: the logs agree up to and including `match`, durably here. `Err`: they differ at `prev_index`.
-    /// The round is 0, which is before the first, if the append was of an older term.
+    /// Reply to `Append`. `Ok(index)`: the logs match up to `index`, which is durable on the follower. `Err`: they
+    /// differ at `prev_index`. `round` is 0, which confirms nothing, if the append had a stale term.
     AppendReply { round: u64, outcome: Result<LogIndex, AppendRejection> },
-    /// InstallSnapshot (paper, Figure 13): the bytes of a snapshot from `offset` on. Without bytes it asks only how far the follower is,
-    /// and is the heartbeat of a follower that is being sent one. When all of it is durable, the answer is an `AppendReply`.
+    /// InstallSnapshot (paper, Figure 13): the chunk at `offset`. An empty chunk asks for the follower's progress and
+    /// serves as its heartbeat. Once the whole snapshot is durable, the follower sends an `AppendReply`.
     InstallSnapshot { snapshot: Snapshot, offset: u64, data: Bytes, round: u64 },
-    /// Answer to a part of the snapshot of `index` that is not complete yet.
+    /// Reply to `InstallSnapshot` while snapshot `index` is incomplete.
     SnapshotReply { round: u64, index: LogIndex, wanted: Wanted },
-    /// Campaign now, says the leader who wants the receiver to take over (thesis 3.10).
+    /// Tells the target of a leadership transfer to campaign immediately (thesis 3.10).
     TimeoutNow,
-    /// A follower with reads asks the leader how far its state machine must be (thesis 6.4, last paragraph). Requests are numbered from 1
-    /// in each incarnation (see [`crate::Config::incarnation`]); one stands for all reads that arrived before it was sent.
+    /// A follower's request for a read index (thesis 6.4, last paragraph). It covers all reads that arrived before it
+    /// was sent. Requests are numbered from 1 in each [`crate::Config::incarnation`].
     ReadIndex { incarnation: u64, request: u64 },
-    /// Answer to that, once a majority has confirmed the leader in a round that began after the request arrived: `index` must be applied
-    /// before the reads are answered.
+    /// Reply to `ReadIndex`, sent after a majority has confirmed a round that began after the request arrived. The
+    /// follower must apply `index` before it serves the reads.
     ReadIndexReply { incarnation: u64, request: u64, index: LogIndex },
 }
 
-/// What a follower needs next of a snapshot that it is being sent.
+/// The part of a snapshot that a follower needs next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Wanted {
-    /// The bytes from here on.
+    /// The bytes starting at this offset.
     From(u64),
-    /// Nothing: it is still writing.
+    /// Nothing yet: the previous chunk is still being written.
     Nothing,
 }
 
-/// Where to look next after a mismatch (thesis 3.5, in the form that etcd uses).
+/// A backtracking hint after a log mismatch (thesis 3.5, in etcd's form).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AppendRejection {
-    /// The `prev_index` that was refused: tells a late rejection from a current one.
+    /// The rejected `prev_index`. Lets the leader detect stale rejections.
     pub rejected: LogIndex,
-    /// The last index at which the logs may agree.
+    /// The last index at which the logs may match.
     pub hint_index: LogIndex,
     /// The follower's term at `hint_index`.
     pub hint_term: Term,

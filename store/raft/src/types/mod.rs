@@ -1,6 +1,4 @@
-//! The seam between the Raft core and whatever drives it: a server with real disks and sockets, or a simulator.
-//!
-//! [`Input`]s go in, [`Effect`]s come out; everything else here is what they are made of.
+//! The interface between the Raft core and its driver, which is either a real server or a simulator.
 
 mod config;
 mod effect;

@@ -1,7 +1,7 @@
-//! Numbers that must not be mistaken for each other.
+//! Numeric newtypes.
 
-/// Declares a number with a meaning of its own: a newtype of `u64` that is compared, shown and serialised as that number. Its
-/// user needs `serde` among its dependencies.
+/// Declares a `u64` newtype that compares, displays and serializes as its number. The calling crate must depend on
+/// `serde`.
 #[macro_export]
 macro_rules! number {
     ($(#[$meta:meta])* $name:ident) => {
@@ -17,7 +17,7 @@ macro_rules! number {
         }
 
         impl $name {
-            /// The next one. Of the largest, which only a message that makes no sense can name, itself.
+            /// Returns the successor. Saturates, because a malformed message can contain `u64::MAX`.
             #[must_use]
             pub fn next(self) -> Self {
                 Self(self.0.saturating_add(1))
@@ -27,22 +27,22 @@ macro_rules! number {
 }
 
 number! {
-    /// A server of the cluster; never 0.
+    /// A node's id; never 0.
     NodeId
 }
 number! {
-    /// A term: at most one leader each. 0 before the first election.
+    /// A Raft term; 0 before the first election.
     Term
 }
 number! {
-    /// Position in the log, from 1; 0 is "before the log".
+    /// A log index, starting at 1; 0 is the position before the first entry.
     LogIndex
 }
 number! {
-    /// Names a proposal or read of the driver. The driver chooses it and never uses one twice in the life of a node.
+    /// Identifies a request. The driver chooses it, and must not reuse it within an incarnation.
     Token
 }
 number! {
-    /// Numbers the [`crate::PersistBatch`]es of a node's life, from 1, without gaps.
+    /// Sequence number of a [`crate::PersistBatch`]. Consecutive, starting at 1 in each incarnation.
     Sequence
 }

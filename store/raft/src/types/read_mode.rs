@@ -1,35 +1,34 @@
-//! The ways to read.
+//! Read modes.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// How a read is to be answered. All but `Local` are linearizable.
+/// How a read is served. All modes except `Local` are linearizable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadMode {
-    /// By an entry of its own in the log (thesis 6.3): the read ends when that is handed over to be applied, and sees what has
-    /// been applied then. Leader only.
+    /// Appends an entry for the read, and serves it when that entry is applied (thesis 6.3). Leader only.
     Log,
-    /// By confirming the leader once for all reads that wait (ReadIndex, thesis 6.4). Leader only.
+    /// Confirms leadership with one heartbeat round for all pending reads (ReadIndex, thesis 6.4). Leader only.
     #[default]
     ReadIndex,
-    /// The same, asked for by a follower, which answers from its own state machine. Any node that knows a leader.
+    /// Gets a read index from the leader and serves the read locally. Any node that knows a leader.
     Follower,
-    /// Without asking anybody, within the time in which no other leader can have been elected, if clocks keep their bound
-    /// (thesis 6.4.1); by ReadIndex otherwise. Leader only.
+    /// Serves the read under the leader's lease, which assumes bounded clock drift (thesis 6.4.1). Falls back to
+    /// ReadIndex without a valid lease. Leader only.
     Lease,
-    /// From whatever this node has applied: **not** linearizable, of any age. Any node.
+    /// Serves the read from the local state, which may be arbitrarily stale: **not** linearizable. Any node.
     Local,
 }
 
 impl ReadMode {
-    /// All of them, the strongest claim first.
+    /// All modes, strongest guarantee first.
     pub const ALL: &'static [ReadMode] =
         &[ReadMode::Log, ReadMode::ReadIndex, ReadMode::Follower, ReadMode::Lease, ReadMode::Local];
 
-    /// Its name on command lines.
+    /// Returns the command-line name.
     pub fn name(self) -> &'static str {
         match self {
             ReadMode::Log => "log",

@@ -1,4 +1,4 @@
-//! A look at a node.
+//! Node status.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use super::numbers::{LogIndex, NodeId, Term};
 pub enum Role {
     /// Follows a leader or waits for one.
     Follower,
-    /// Asks whether it would be elected; its term is unchanged.
+    /// Runs a pre-vote, without incrementing its term.
     PreCandidate,
     /// Asks for votes.
     Candidate,
@@ -18,14 +18,14 @@ pub enum Role {
     Leader,
 }
 
-/// A look at a node.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// A summary of a node's state.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     pub id: NodeId,
     pub role: Role,
     pub term: Term,
-    /// The leader of that term, as far as known.
+    /// The leader of `term`, if known.
     pub leader: Option<NodeId>,
     /// First index in the log: everything before it is in a snapshot.
     pub first_index: LogIndex,

@@ -1,4 +1,4 @@
-//! What a node keeps on disk: entries, term and vote, snapshots; how it is written, and how it is found again.
+//! Persistent state: entries, hard state and snapshots.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use super::numbers::{LogIndex, NodeId, Sequence, Term};
 use crate::membership::Membership;
 
-/// What an entry carries.
+/// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Payload {
-    /// Nothing: the entry with which a leader opens its term, so that it can commit what earlier terms left (thesis 3.6.2).
+    /// The empty entry that a new leader appends, so that it can commit entries of earlier terms (thesis 3.6.2).
     Noop,
-    /// A command of the state machine, opaque here.
+    /// An opaque state machine command.
     Command(Bytes),
-    /// The configuration from here on (thesis 4.1).
+    /// A new configuration (thesis 4.1).
     Membership(Box<Membership>),
 }
 
@@ -22,86 +22,89 @@ pub enum Payload {
 pub struct Entry {
     /// The term of the leader that created it.
     pub term: Term,
-    /// Its position.
+    /// The position in the log.
     pub index: LogIndex,
-    /// What it carries.
+    /// The content.
     pub payload: Payload,
 }
 
-/// What must survive a crash besides the log (paper, Figure 2).
+/// The state that must survive a crash, besides the log (paper, Figure 2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HardState {
     /// The latest term seen.
     pub term: Term,
-    /// Who got this node's vote in that term.
+    /// The candidate that this node voted for in `term`.
     pub voted_for: Option<NodeId>,
 }
 
-/// Where a snapshot stands: what it has in the place of the log up to there.
+/// The log position that a snapshot covers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SnapshotPoint {
-    /// The last entry that it contains.
+    /// Index of the last included entry.
     pub index: LogIndex,
-    /// That entry's term.
+    /// Term of the last included entry.
     pub term: Term,
-    /// The configuration in effect there.
+    /// The active configuration at `index`.
     pub membership: Membership,
 }
 
-/// What there is to know of a snapshot. Its bytes are the driver's; nodes in the same state make the same ones.
+/// Snapshot metadata. The driver owns the bytes, which must be identical on nodes in the same state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// Where it stands.
+    /// The covered log position.
     pub point: SnapshotPoint,
-    /// How many bytes it has; at least 1.
+    /// Size; at least 1.
     pub length_bytes: u64,
-    /// The driver's checksum of all of them.
+    /// The driver's checksum over all bytes.
     pub checksum: u32,
 }
 
 impl Snapshot {
-    /// The last entry that it contains.
+    /// Returns the index of the last included entry.
     pub fn index(&self) -> LogIndex {
         self.point.index
     }
 
-    /// That entry's term.
+    /// Returns the term of the last included entry.
     pub fn term(&self) -> Term {
         self.point.term
     }
 }
 
-/// What a node was found to have on disk when it started. The node counts all of it as durable and acknowledges it; what a
-/// driver merely reads after a process died may still be in the page cache only, and is to be synced first.
+/// The state recovered from disk at startup. The node treats all of it as durable, so the driver must sync it first:
+/// after a process crash, readable data may exist only in the page cache.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     /// The last durable hard state.
     pub hard_state: HardState,
     /// The newest durable snapshot.
     pub snapshot: Option<Snapshot>,
-    /// All durable entries, without gaps: from index 1, or from some index not above the one after the snapshot.
+    /// All durable entries, consecutive. They start at index 1, or at most one past the snapshot.
     pub entries: Vec<Entry>,
-    /// How far the state machine that the driver recovered has been applied (0 if it starts empty, at least the snapshot's
-    /// index if there is one); never more than was committed, and never what the log on disk does not have. (A committed entry
-    /// may be handed over before this node's disk has it; if the log that is found then has another entry in its place, that
-    /// one would be taken for committed. A driver whose state machine is durable without snapshots has it wait for the log.)
+    /// The last index applied to the recovered state machine: 0 if it is empty, and at least the snapshot's index.
+    ///
+    /// It must not exceed the commit index or the durable log. A committed entry can be delivered before it is durable
+    /// locally; if recovery then finds a different entry at its index, that entry would be taken as committed. A state
+    /// machine that is durable without snapshots must therefore wait for the log.
     pub applied: LogIndex,
 }
 
-/// What to write, as one unit, in the order of the sequence numbers: first drop the whole log (`reset_after`), or from
-/// `truncate_from` on, then append `entries`, then replace the hard state. After a crash either all of a batch is found or nothing of it, or a
-/// prefix of its entries with the old hard state kept *only if no `Persisted` was given for it*.
+/// One unit of writes, to be performed in sequence order: `reset_after` or `truncate_from`, then `entries`, then
+/// `hard_state`.
+///
+/// After a crash, a batch is either complete or absent. Only if it was never reported as `Persisted` may a prefix of
+/// its entries survive with the old hard state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistBatch {
-    /// Its number, to be given back in [`crate::Input::Persisted`]. Batches may be grouped: only the last number of a group needs
-    /// to be given. It is not written: numbers begin again with each life of a node.
+    /// The number to report in [`crate::Input::Persisted`]; for a group commit, the last one suffices. It is not
+    /// stored, because numbering restarts in each incarnation.
     #[serde(skip)]
     pub sequence: Sequence,
-    /// Drop the whole log: a durable snapshot of everything up to and including this index stands in its place.
+    /// Discard the whole log: a durable snapshot replaces it up to and including this index.
     pub reset_after: Option<LogIndex>,
-    /// Drop this entry and all after it.
+    /// Discard this entry and all later ones.
     pub truncate_from: Option<LogIndex>,
-    /// Append these; the first follows what is left, or the snapshot.
+    /// Entries to append. The first follows the remaining log or the snapshot.
     pub entries: Vec<Entry>,
     /// The new hard state, if it changed.
     pub hard_state: Option<HardState>,

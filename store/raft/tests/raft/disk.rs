@@ -1,5 +1,5 @@
-//! A simulated disk: batches that were written but not synced are lost in a crash, whole or torn. Snapshots are files of
-//! their own, written beside the log in an order of their own; one that is not complete is lost in a crash.
+//! A simulated disk. A crash loses or tears unsynced batches, and loses incomplete snapshots. Snapshot I/O is ordered
+//! independently of the log.
 
 use std::collections::VecDeque;
 
@@ -11,18 +11,18 @@ use labrys_raft::{
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-/// What a lying disk never writes, although it says that it has.
+/// The data that a lying disk acknowledges without writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     Entries,
-    /// The vote; the term arrives.
+    /// The vote, but not the term.
     Vote,
     /// Term and vote.
     HardState,
 }
 
 impl Loss {
-    fn take_from(self, batch: &mut PersistBatch) {
+    fn remove_from(self, batch: &mut PersistBatch) {
         match self {
             Loss::Entries => batch.entries.clear(),
             Loss::Vote => batch.hard_state.iter_mut().for_each(|hard_state| hard_state.voted_for = None),
@@ -31,18 +31,18 @@ impl Loss {
     }
 }
 
-/// Something to be done with a snapshot, which takes its time.
+/// An asynchronous snapshot operation.
 #[derive(Debug)]
 pub enum SnapshotJob {
-    /// Make one durable that was taken here.
+    /// Stores a local snapshot.
     Store(Snapshot, Bytes),
-    /// Keep a part of one that is being received.
+    /// Writes a chunk of an incoming snapshot.
     Write { snapshot: Snapshot, offset: u64, data: Bytes },
-    /// Read a part of a durable one.
+    /// Reads a chunk of a durable snapshot.
     Read { to: NodeId, index: LogIndex, offset: u64, length: u64 },
 }
 
-/// What a node has on disk.
+/// The persistent state of a node.
 #[derive(Debug, Default)]
 pub struct Disk {
     pub hard_state: HardState,
@@ -52,14 +52,14 @@ pub struct Disk {
     before: LogIndex,
     /// Durable snapshots, oldest first.
     pub snapshots: Vec<(Snapshot, Bytes)>,
-    /// `None`: it is honest.
+    /// `None` for an honest disk.
     pub loses: Option<Loss>,
-    /// One bit of the next snapshot received flips on the way.
+    /// Whether to flip a bit in the next received snapshot.
     pub damages_next: bool,
     /// Written, but not yet synced.
     unsynced: VecDeque<PersistBatch>,
     jobs: VecDeque<SnapshotJob>,
-    /// What has arrived of a snapshot.
+    /// The received prefix of a snapshot.
     partial: Vec<u8>,
 }
 
@@ -80,7 +80,7 @@ impl Disk {
         self.jobs.len()
     }
 
-    /// Whether a part of `snapshot` is still to be written.
+    /// Returns whether a chunk of `snapshot` is still queued.
     pub fn is_receiving(&self, snapshot: &Snapshot) -> bool {
         let is_part =
             |job: &SnapshotJob| matches!(job, SnapshotJob::Write { snapshot: of, .. } if of == snapshot);
@@ -92,13 +92,13 @@ impl Disk {
         let mut last = None;
         for mut batch in self.unsynced.drain(..count.min(self.unsynced.len())) {
             last = Some(batch.sequence);
-            self.loses.iter().for_each(|loss| loss.take_from(&mut batch));
+            self.loses.iter().for_each(|loss| loss.remove_from(&mut batch));
             take(&mut self.hard_state, &mut self.before, &mut self.entries, batch, None);
         }
         last
     }
 
-    /// Does the oldest job; returns what to report. `Err`: it cannot be done.
+    /// Runs the oldest job and returns the input that reports it. Fails if the job is invalid.
     pub fn work(&mut self) -> Result<Option<Input>, String> {
         match self.jobs.pop_front() {
             None => Ok(None),
@@ -120,7 +120,7 @@ impl Disk {
                 }))
             }
             Some(SnapshotJob::Read { to, index, offset, length }) => {
-                // One that was dropped meanwhile is not wanted any more; if it were, the cluster would not heal.
+                // The node no longer needs a dropped snapshot. If it did, the liveness check would fail.
                 let found = self.snapshots.iter().find(|(snapshot, _)| snapshot.index() == index);
                 Ok(found.map(|(_, bytes)| {
                     let data = bytes.slice(offset as usize..(offset + length) as usize);
@@ -130,7 +130,7 @@ impl Disk {
         }
     }
 
-    /// The last bytes of a snapshot have arrived.
+    /// Verifies and stores a fully received snapshot.
     fn complete(&mut self, snapshot: Snapshot) -> Input {
         let mut bytes = std::mem::take(&mut self.partial);
         if std::mem::take(&mut self.damages_next) {
@@ -148,7 +148,7 @@ impl Disk {
         self.snapshots.sort_by_key(|(snapshot, _)| snapshot.index());
     }
 
-    /// Drops durable entries up to `up_to`. Those not synced yet stay; a log may keep more than it must.
+    /// Drops the durable entries up to `up_to`. Unsynced ones stay, which is allowed.
     pub fn compact(&mut self, up_to: LogIndex) {
         let count = (up_to.0.saturating_sub(self.before.0) as usize).min(self.entries.len());
         self.entries.drain(..count);
@@ -159,15 +159,14 @@ impl Disk {
         self.snapshots.retain(|(snapshot, _)| snapshot.index() >= below);
     }
 
-    /// What a node that starts finds, with a state machine that was applied up to `applied`.
+    /// Returns the recovered state, with a state machine applied up to `applied`.
     pub fn recovered(&self, applied: LogIndex) -> Recovered {
         let snapshot = self.snapshots.last().map(|(snapshot, _)| snapshot.clone());
         Recovered { hard_state: self.hard_state, snapshot, entries: self.entries.clone(), applied }
     }
 
-    /// The lowest and the highest index that a state machine may be found at which had applied `machine`. It is never found
-    /// ahead of the log: neither beyond its end, nor with another entry than the log has. (Entries may be applied before this
-    /// disk has them; a driver with a durable state machine has to wait, see `Recovered::applied`.)
+    /// Returns the range of applied indexes at which `machine` may be recovered. It is never ahead of the log and never
+    /// conflicts with it; see `Recovered::applied`.
     pub fn applicable(&self, machine: &[Entry]) -> (LogIndex, LogIndex) {
         let last = LogIndex(self.before.0 + self.entries.len() as u64).0.min(machine.len() as u64);
         let is_in_log =
@@ -179,8 +178,8 @@ impl Disk {
         (index, if agrees { most.max(index) } else { index })
     }
 
-    /// The power goes: of what was not synced, some oldest batches are found whole, and of the next perhaps a first part
-    /// of its entries. A snapshot that was about to be stored is there or not.
+    /// Simulates a power loss. A prefix of the unsynced batches survives, possibly followed by a torn one. A prefix of
+    /// the snapshot jobs completes.
     pub fn crash(&mut self, rng: &mut ChaCha8Rng) {
         let whole = rng.random_range(0..=self.unsynced.len());
         self.sync(if rng.random_bool(0.5) { 0 } else { whole });
@@ -197,14 +196,14 @@ impl Disk {
         self.crash_losing_everything_unsynced();
     }
 
-    /// The power goes and nothing of what was not synced is found.
+    /// Simulates a power loss that keeps nothing unsynced.
     pub fn crash_losing_everything_unsynced(&mut self) {
         self.unsynced.clear();
         self.jobs.clear();
         self.partial.clear();
     }
 
-    /// A log from index 1 on.
+    /// Replaces the log with `entries`, which start at index 1.
     pub fn fill(&mut self, entries: Vec<Entry>) {
         (self.before, self.entries) = (LogIndex(0), entries);
     }
@@ -214,7 +213,8 @@ impl Disk {
         self.entries.get(offset as usize).map(|entry| entry.term)
     }
 
-    /// The term of what is durable at `index`, as an entry or as the end of a snapshot; `Err` if it is within one.
+    /// Returns the durable term at `index`, from an entry or a snapshot's last position. Fails if `index` is inside a
+    /// snapshot.
     pub fn term_at(&self, index: LogIndex) -> Result<Option<Term>, InSnapshot> {
         if let Some((snapshot, _)) = self.snapshots.last().filter(|(snapshot, _)| snapshot.index() >= index) {
             return if snapshot.index() == index { Ok(Some(snapshot.term())) } else { Err(InSnapshot) };
@@ -223,16 +223,16 @@ impl Disk {
     }
 }
 
-/// A durable snapshot contains it.
+/// The index is covered by a durable snapshot.
 pub struct InSnapshot;
 
-/// What there is to know of a snapshot with these bytes.
+/// Returns the metadata of a snapshot with these bytes.
 pub fn describe(point: SnapshotPoint, bytes: &[u8]) -> Snapshot {
     let checksum = bytes.iter().fold(1_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte)));
     Snapshot { point, length_bytes: bytes.len() as u64, checksum }
 }
 
-/// Carries out a batch; if it is torn, only the truncation and the first entries.
+/// Writes a batch. A torn one writes only its truncation and its first `torn_after` entries.
 fn take(
     hard_state: &mut HardState,
     before: &mut LogIndex,

@@ -1,10 +1,10 @@
-//! `PAPER.md` names code and tests for every rule: all of them must exist.
+//! Checks that all code and tests named in `PAPER.md` exist.
 
 use std::collections::BTreeMap;
 
 use labrys_raft::Defect;
 
-/// The sources of the crate and of its tests, by the name of the module: `election`, `paper::elections`.
+/// Reads the files under `root`, keyed by module path, such as `election` or `paper::elections`.
 #[allow(clippy::disallowed_methods, reason = "the test reads the sources beside it")]
 fn sources(root: &str, prefix: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
@@ -20,12 +20,12 @@ fn sources(root: &str, prefix: &str) -> BTreeMap<String, String> {
     found
 }
 
-/// What stands in backquotes.
+/// Iterates over the backquoted spans of `text`.
 fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
-/// Whether `text` defines `name`; a name that ends in `…` is the beginning of one.
+/// Returns whether `text` defines `name`. A trailing `…` makes `name` a prefix.
 fn defines(text: &str, name: &str) -> bool {
     let (name, is_beginning) = name.strip_suffix('…').map_or((name, false), |name| (name, true));
     let end = |rest: &str| is_beginning || !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
@@ -33,7 +33,7 @@ fn defines(text: &str, name: &str) -> bool {
     kinds.iter().any(|kind| text.split(&format!("{kind}{name}")).skip(1).any(end))
 }
 
-/// Whether `code` is a module, or something that one of these defines: `election::on_vote`, or only `on_vote`.
+/// Returns whether `code` names a module or an item, such as `election::on_vote` or just `on_vote`.
 fn is_code(sources: &BTreeMap<String, String>, code: &str) -> bool {
     let item = code.rsplit("::").next().unwrap_or(code);
     let module = code.split("::").next().unwrap_or(code);
@@ -64,14 +64,14 @@ fn everything_that_the_document_names_exists() {
     let mut rules = 0;
     for row in rows {
         let columns: Vec<&str> = row.trim_matches('|').split(" | ").collect();
-        let [rule, places, checks] = columns[..] else { panic!("not three columns: {row}") };
+        let [rule, positions, checks] = columns[..] else { panic!("not three columns: {row}") };
         if rule.trim() == "rule" || rule.trim().starts_with("---") {
             continue;
         }
         rules += 1;
-        assert!(quoted(places).next().is_some(), "no code: {rule}");
-        for place in quoted(places) {
-            assert!(is_code(&code, place), "{rule}: there is no `{place}`");
+        assert!(quoted(positions).next().is_some(), "no code: {rule}");
+        for position in quoted(positions) {
+            assert!(is_code(&code, position), "{rule}: there is no `{position}`");
         }
         let checks = checks.trim_end_matches('|');
         assert!(quoted(checks).next().is_some() || checks.contains("oracle"), "no test: {rule}");

@@ -1,4 +1,4 @@
-//! What comes from outside may be nonsense, and every buffer has an end.
+//! Invalid inputs, and the bounds on every buffer.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ fn append(term: u64, prev_index: u64, entries: Vec<Entry>, commit: u64) -> Input
     message(2, term, body)
 }
 
-/// What makes node 1 of three the leader of term 2, if it starts in term 1, with a disk that has answered everything so far.
+/// Returns the inputs that make node 1 of three, starting in term 1, the leader of term 2.
 fn election() -> [Input; 5] {
     [
         Input::Tick { now_ms: 300 },
@@ -60,16 +60,16 @@ fn election() -> [Input; 5] {
     ]
 }
 
-/// A leader of three, of term 2, whose disk has answered everything so far.
+/// Returns a leader of three nodes in term 2, with all its writes durable.
 fn leader(config: Config) -> Node {
-    let mut node = start(config, Vec::new(), 0).expect("a good configuration");
+    let mut node = start(config, Vec::new(), 0).expect("a valid configuration");
     election().into_iter().for_each(|input| drop(step(&mut node, input)));
     assert_eq!(node.status().role, labrys_raft::Role::Leader);
     node
 }
 
 #[test]
-fn a_bad_configuration_is_refused_with_what_is_wrong_with_it() {
+fn invalid_configuration_is_refused_with_the_reason() {
     let good = config(1, 3);
     let voters = |ids: &[u64]| {
         let voters = ids.iter().copied().map(NodeId).collect();
@@ -80,7 +80,7 @@ fn a_bad_configuration_is_refused_with_what_is_wrong_with_it() {
         (Config { initial: voters(&[0, 1]), ..good.clone() }, "node id 0 is not allowed"),
         (Config { initial: voters(&[1, 1, 2]), ..good.clone() }, "ascending order"),
         (Config { initial: voters(&[2, 1]), ..good.clone() }, "ascending order"),
-        (Config { initial: voters(&[2, 3]), ..good.clone() }, "node 1 is not among the voters"),
+        (Config { initial: voters(&[2, 3]), ..good.clone() }, "node 1 is not a voter"),
         (Config { heartbeat_interval_ms: 0, ..good.clone() }, "heartbeat interval"),
         (Config { heartbeat_interval_ms: 100, ..good.clone() }, "heartbeat interval"),
         (Config { election_timeout_ms: u64::MAX, ..good.clone() }, "at most a day"),
@@ -98,7 +98,7 @@ fn a_bad_configuration_is_refused_with_what_is_wrong_with_it() {
 }
 
 #[test]
-fn a_recovered_log_that_makes_no_sense_is_refused() {
+fn invalid_recovered_log_is_refused() {
     let cases = [
         (vec![entry(2, 1)], 0, "has entry 2 where entry 1 belongs"),
         (vec![entry(1, 1), entry(3, 1)], 0, "has entry 3 where entry 2 belongs"),
@@ -120,7 +120,7 @@ fn snapshot(index: u64, term: u64) -> Snapshot {
     Snapshot { point, length_bytes: 4, checksum: 0 }
 }
 
-/// A node that finds this; the first and the last index of its log.
+/// Starts a node with a snapshot at `found`, and returns the first and last index of its log.
 fn start_with_snapshot(
     found: (u64, u64),
     entries: Vec<Entry>,
@@ -137,7 +137,7 @@ fn start_with_snapshot(
 }
 
 #[test]
-fn a_log_is_joined_with_a_snapshot_or_gives_way_to_it() {
+fn recovered_log_is_joined_with_the_snapshot_or_discarded() {
     let entries = |from: u64, to: u64, term| (from..=to).map(|index| entry(index, term)).collect::<Vec<_>>();
     let cases = [
         ("from the beginning", entries(1, 5, 1), (1, 5)),
@@ -155,9 +155,9 @@ fn a_log_is_joined_with_a_snapshot_or_gives_way_to_it() {
 }
 
 #[test]
-fn a_snapshot_always_has_the_configuration_in_force_where_it_stands() {
+fn snapshot_has_the_configuration_active_at_its_index() {
     let point_of = |config: Config, entries: Vec<Entry>, applied: u64| {
-        let mut node = start(config, entries.clone(), 0).expect("a good log");
+        let mut node = start(config, entries.clone(), 0).expect("a valid log");
         let last = entries.len() as u64;
         step(&mut node, append(1, last, Vec::new(), applied));
         step(&mut node, Input::Applied { index: LogIndex(applied) });
@@ -169,10 +169,10 @@ fn a_snapshot_always_has_the_configuration_in_force_where_it_stands() {
     assert_eq!(
         point_of(config(1, 3), entries.clone(), 1),
         Some(config(1, 3).initial),
-        "the first one of all"
+        "the initial configuration"
     );
     assert_eq!(point_of(config(1, 3), entries.clone(), 3), Some(with_fourth.clone()));
-    // A node that was added does not know the first one. It waits for one that it knows.
+    // A joining node lacks the initial configuration, so it must wait for one in the log.
     let added = Config { initial: Membership::default(), ..config(1, 3) };
     assert_eq!(point_of(added.clone(), entries.clone(), 1), None);
     assert_eq!(point_of(added, entries, 2), Some(with_fourth));
@@ -185,9 +185,9 @@ fn a_snapshot_without_a_configuration_is_neither_recovered_nor_taken_from_the_dr
     let hard_state = HardState { term: Term(1), voted_for: None };
     let recovered =
         Recovered { hard_state, snapshot: Some(empty.clone()), entries: log(4), applied: LogIndex(3) };
-    let error = Node::new(config(1, 3), recovered, 0).expect_err("worth nothing");
+    let error = Node::new(config(1, 3), recovered, 0).expect_err("no configuration");
     assert_eq!(error, StartError::NoConfiguration(LogIndex(3)));
-    let mut node = start(config(1, 3), log(4), 4).expect("a good log");
+    let mut node = start(config(1, 3), log(4), 4).expect("a valid log");
     let effects = step(&mut node, Input::SnapshotStored { snapshot: empty });
     assert!(matches!(effects[..], [Effect::InvariantBroken { .. }]), "{effects:?}");
 }
@@ -208,17 +208,17 @@ fn a_log_that_does_not_join_its_snapshot_is_refused() {
 }
 
 #[test]
-fn entries_found_without_the_term_they_were_written_with_raise_the_term() {
+fn entries_recovered_without_their_hard_state_raise_the_term() {
     // A torn batch: its entries reached the disk, its hard state did not.
     let node = start(config(1, 3), vec![entry(1, 1), entry(2, 7)], 0).expect("a torn batch is recoverable");
     assert_eq!(node.hard_state(), HardState { term: Term(7), voted_for: None });
 }
 
 #[test]
-fn a_follower_with_a_stuck_disk_takes_only_so_much_and_then_loses_messages() {
+fn follower_with_a_stalled_disk_drops_appends_beyond_its_backlog() {
     let config = config(1, 3);
     let limit = 4 * config.max_inflight_batches as u64;
-    let mut node = start(config, Vec::new(), 0).expect("a good configuration");
+    let mut node = start(config, Vec::new(), 0).expect("a valid configuration");
     for index in 1..=10 * limit {
         step(&mut node, append(1, index - 1, vec![entry(index, 1)], 0));
     }
@@ -233,7 +233,7 @@ fn a_follower_with_a_stuck_disk_takes_only_so_much_and_then_loses_messages() {
 fn a_node_with_a_stuck_disk_campaigns_once_and_then_waits_for_it() {
     for pre_vote in [false, true] {
         let mut node =
-            start(Config { pre_vote, ..config(1, 3) }, Vec::new(), 0).expect("a good configuration");
+            start(Config { pre_vote, ..config(1, 3) }, Vec::new(), 0).expect("a valid configuration");
         for round in 1..100 {
             step(&mut node, Input::Tick { now_ms: 200 * round });
             step(&mut node, message(2, 2, MessageBody::PreVoteReply { granted: true }));
@@ -247,8 +247,8 @@ fn a_node_with_a_stuck_disk_campaigns_once_and_then_waits_for_it() {
 }
 
 #[test]
-fn messages_that_wait_for_the_disk_are_one_of_a_kind_for_each_node() {
-    let mut node = start(config(1, 5), Vec::new(), 0).expect("a good configuration");
+fn withheld_messages_are_limited_to_one_per_kind_and_recipient() {
+    let mut node = start(config(1, 5), Vec::new(), 0).expect("a valid configuration");
     for _ in 0..1000 {
         for from in 2..=5 {
             let (last_index, last_term) = (LogIndex(0), Term(0));
@@ -277,9 +277,9 @@ fn a_silent_follower_is_sent_no_more_than_a_window_and_heartbeats() {
 }
 
 #[test]
-fn a_long_log_is_handed_over_in_portions_as_the_state_machine_follows() {
+fn long_log_is_delivered_in_bounded_batches() {
     let length = 40_000;
-    let mut node = start(config(1, 3), log(length), 0).expect("a good log");
+    let mut node = start(config(1, 3), log(length), 0).expect("a valid log");
     let mut effects = step(&mut node, append(1, length, Vec::new(), length));
     let mut applied = 0;
     let mut portions = 0;
@@ -296,9 +296,9 @@ fn a_long_log_is_handed_over_in_portions_as_the_state_machine_follows() {
 }
 
 #[test]
-fn a_driver_that_claims_what_was_never_handed_out_is_stopped() {
+fn driver_that_reports_unissued_work_halts_the_node() {
     for input in [Input::Persisted { sequence: Sequence(5) }, Input::Applied { index: LogIndex(5) }] {
-        let mut node = start(config(1, 3), log(9), 0).expect("a good log");
+        let mut node = start(config(1, 3), log(9), 0).expect("a valid log");
         let effects = step(&mut node, input);
         assert!(matches!(effects[..], [Effect::InvariantBroken { .. }]), "{effects:?}");
         assert_eq!(step(&mut node, Input::Tick { now_ms: 10_000 }), []);
@@ -347,7 +347,7 @@ fn a_node_far_behind_catches_up_with_an_unknown_leader() {
     }
 }
 
-/// Small numbers, that nearly fit, and huge ones.
+/// Generates small, nearly valid numbers and huge ones.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![8 => 0..6_u64, 1 => Just(u64::MAX), 1 => Just(1 << 62), 1 => any::<u64>()]
 }
@@ -376,7 +376,7 @@ fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
-/// Entries that follow `prev`, or any.
+/// Generates message bodies. Appends have either consecutive or arbitrary entries.
 fn any_body() -> impl Strategy<Value = MessageBody> {
     let consecutive = (number(), number(), 0..4_u64).prop_map(|(prev, term, count)| {
         let entries = (1..=count).map(|offset| entry(prev.wrapping_add(offset), term)).collect();
@@ -478,22 +478,22 @@ fn any_input() -> impl Strategy<Value = Input> {
     ]
 }
 
-/// What a node under random inputs is, and how it begins.
+/// The initial state of a node under random inputs.
 #[derive(Clone, Debug)]
-struct Beginning {
+struct InitialState {
     config: Config,
     recovered: Recovered,
     leads: bool,
-    /// As a leader: node 2 follows, and node 3 needs what is no longer in the log.
+    /// For a leader: node 2 is up to date, and node 3 needs a snapshot.
     is_followed: bool,
 }
 
-fn beginning() -> impl Strategy<Value = Beginning> {
+fn initial_state() -> impl Strategy<Value = InitialState> {
     let switches = (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>(), 0..3_u64, any::<bool>());
     let found = (0..4_u64, any::<bool>(), any::<bool>(), any::<bool>());
     (switches, found).prop_map(|(switches, (snapshot_at, is_learner, leads, is_followed))| {
         let (all_defects, pre_vote, check_quorum, lease_reads, kept_entries, election_handicap) = switches;
-        // With defects the node goes on after a broken invariant, and gets into states that it never sees without.
+        // With defects, the node continues after an invariant violation and reaches otherwise impossible states.
         let defects = if all_defects { Defect::ALL.iter().copied().collect() } else { Defects::NONE };
         let of_three = Membership { last_id: NodeId(4), ..config(1, 3).initial };
         let initial = if is_learner { Membership::default() } else { of_three.clone() };
@@ -516,13 +516,13 @@ fn beginning() -> impl Strategy<Value = Beginning> {
             entries: log(3).split_off(snapshot_at as usize),
             applied: LogIndex(snapshot_at),
         };
-        Beginning { config, recovered, leads: leads && !is_learner, is_followed }
+        InitialState { config, recovered, leads: leads && !is_learner, is_followed }
     })
 }
 
-impl Beginning {
+impl InitialState {
     fn node(self) -> Node {
-        let mut node = Node::new(self.config, self.recovered, 0).expect("a good configuration");
+        let mut node = Node::new(self.config, self.recovered, 0).expect("a valid configuration");
         let hint = AppendRejection { rejected: LogIndex(3), hint_index: LogIndex(0), hint_term: Term(0) };
         let answers = [
             message(2, 2, MessageBody::AppendReply { round: 1, outcome: Ok(LogIndex(4)) }),
@@ -539,7 +539,7 @@ impl Beginning {
     }
 }
 
-/// What a sequence of inputs came to, so that the test can insist that random ones get everywhere.
+/// Names the feature that `effect` exercises, so that the test can assert its coverage.
 fn reached(effect: &Effect) -> Option<&'static str> {
     Some(match effect {
         Effect::MembershipChanged { membership, .. } if membership.is_joint() => "a joint configuration",
@@ -552,7 +552,7 @@ fn reached(effect: &Effect) -> Option<&'static str> {
         Effect::ReadSnapshotChunk { .. } => "a part of a snapshot to be sent",
         Effect::WriteSnapshotChunk { .. } => "a part of a snapshot that arrived",
         Effect::RemovedFromCluster => "a removal",
-        Effect::Refused { reason: RefusalReason::TransferGivenUp, .. } => "a transfer given up",
+        Effect::Refused { reason: RefusalReason::TransferTimedOut, .. } => "a transfer timed out",
         Effect::Send(Message { body, .. }) => match body {
             MessageBody::TimeoutNow => "a transfer under way",
             MessageBody::InstallSnapshot { data, .. } if !data.is_empty() => "a part of a snapshot sent",
@@ -564,7 +564,7 @@ fn reached(effect: &Effect) -> Option<&'static str> {
     })
 }
 
-/// Leaders, followers and nodes to be added, with and without snapshots, leases and all defects at once.
+/// Covers leaders, followers and joining nodes, with and without snapshots, leases and all defects.
 #[test]
 fn no_sequence_of_inputs_makes_a_node_panic() {
     let settings = ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(10_000) };
@@ -572,8 +572,8 @@ fn no_sequence_of_inputs_makes_a_node_panic() {
     let counts = RefCell::new(BTreeMap::new());
     let inputs = prop::collection::vec(any_input(), 1..80);
     let outcome =
-        TestRunner::new_with_rng(settings, rng).run(&(beginning(), inputs), |(beginning, inputs)| {
-            let mut node = beginning.node();
+        TestRunner::new_with_rng(settings, rng).run(&(initial_state(), inputs), |(initial_state, inputs)| {
+            let mut node = initial_state.node();
             for input in inputs {
                 for name in step(&mut node, input).iter().filter_map(reached) {
                     *counts.borrow_mut().entry(name).or_insert(0_usize) += 1;
@@ -583,5 +583,5 @@ fn no_sequence_of_inputs_makes_a_node_panic() {
         });
     outcome.unwrap_or_else(|failure| panic!("{failure}"));
     let counts = counts.into_inner();
-    assert_eq!(counts.len(), 15, "the inputs come to all that `reached` names: {counts:?}");
+    assert_eq!(counts.len(), 15, "the inputs must cover every case of `reached`: {counts:?}");
 }

@@ -1,14 +1,14 @@
-//! The tests of the Raft core, in one binary.
+//! Tests of the Raft core, in one binary.
 //!
-//! - `scenarios`: text files in `tests/scenarios`, run as written (`REWRITE=1` records what happens again)
-//! - `paper`: a test per rule
-//! - `properties`: random schedules under the eye of `oracle`, with and without defects; `operators`: what operators and readers add
-//!   to them: changes of the membership, transfers, all kinds of reads
-//! - `limits`: bad configurations, bad messages, bounds
-//! - `document`: what `PAPER.md` names exists
-//! - `states`: telling the states of a node apart
+//! - `scenarios`: the scripts in `tests/scenarios` (`REWRITE=1` re-records their output)
+//! - `paper`: one test per rule
+//! - `properties`: random schedules checked by `oracle`, with and without defects; `operators` adds membership changes,
+//!   transfers and reads
+//! - `limits`: invalid configurations and messages, and bounds
+//! - `document`: the references in `PAPER.md`
+//! - `states`: fingerprints
 //!
-//! `cluster`, `disk`, `render` and `simulation` are what they share.
+//! `cluster`, `disk`, `render` and `simulation` are shared helpers.
 
 mod cluster;
 mod disk;

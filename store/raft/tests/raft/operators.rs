@@ -1,5 +1,5 @@
-//! What operators and readers add to the random schedules: changes of the membership, transfers of leadership, reads of all
-//! kinds; and the check that what a leader commits is on the disks of a quorum of its configuration.
+//! Membership changes, leadership transfers and reads for the random schedules, and the check that a commit is durable
+//! on a quorum.
 
 use labrys_raft::{Change, Config, Membership, NodeId, ReadMode, Status};
 use rand::Rng;
@@ -10,46 +10,47 @@ use crate::cluster::Cluster;
 use crate::oracle::{Property, Violation, violated};
 use crate::simulation::{Action, Simulation};
 
-/// Makes `config` fit to what a schedule of these `weights` contains; returns how many nodes stand by to be added.
+/// Adapts `config` to the actions in `weights`. Returns the number of spare nodes to create.
 pub fn adapt_to_operators(rng: &mut ChaCha8Rng, config: &mut Config, weights: &[(Action, u32)]) -> u64 {
     let has = |wanted: fn(&Action) -> bool| weights.iter().any(|(action, _)| wanted(action));
-    // A clock that jumps keeps no bound on its drift.
+    // Clock jumps violate the drift bound that leases need.
     config.lease_reads = !has(|action| matches!(action, Action::JumpClock)) && rng.random_bool(0.7);
     config.election_handicap = u64::from(rng.random_bool(0.1));
     if !has(|action| matches!(action, Action::Change)) {
         return 0;
     }
-    // Without it removed nodes do disrupt.
+    // Without check-quorum, removed nodes can disrupt the cluster.
     config.check_quorum = true;
     rng.random_range(1..=3)
 }
 
 impl Simulation {
-    /// A read of any kind; those that a follower can answer go to any node.
+    /// Reads in a random mode. Follower and local reads go to a random node.
     pub fn read(&mut self, leader: usize) -> Result<(), Violation> {
         let mode = *ReadMode::ALL.choose(&mut self.rng).expect("not empty");
         if matches!(mode, ReadMode::Follower | ReadMode::Local) {
-            return self.on_random_server(|simulation, place| simulation.cluster.read(place, mode).map(drop));
+            return self
+                .on_random_server(|simulation, position| simulation.cluster.read(position, mode).map(drop));
         }
         self.cluster.read(leader, mode).map(drop)
     }
 
-    /// A process that was stopped within a step goes on with it: it has looked at the clock and now reads.
-    pub fn read_asleep(&mut self) -> Result<(), Violation> {
+    /// Runs a lease read on a node that was paused after its tick.
+    pub fn read_while_paused(&mut self) -> Result<(), Violation> {
         let asleep = self.any_server(|server| server.paused && server.node.is_some());
-        let Some(place) = asleep else { return Ok(()) };
-        self.cluster.note(|| format!("-- node {} reads, having been stopped within a step", place + 1));
-        self.cluster.read(place, ReadMode::Lease).map(drop)
+        let Some(position) = asleep else { return Ok(()) };
+        self.cluster.note(|| format!("-- node {} reads, having been stopped within a step", position + 1));
+        self.cluster.read(position, ReadMode::Lease).map(drop)
     }
 
-    /// An operator asks, mostly the leader, for something that mostly makes sense.
+    /// Requests a random, usually valid membership change, usually at a leader.
     pub fn change(&mut self) -> Result<(), Violation> {
-        self.on_client_server(|simulation, place| {
-            let Some(node) = &simulation.cluster.servers[place].node else { return Ok(()) };
+        self.on_client_server(|simulation, position| {
+            let Some(node) = &simulation.cluster.servers[position].node else { return Ok(()) };
             let membership = node.membership().clone();
             let change = simulation.random_change(&membership);
-            simulation.cluster.note(|| format!("-- an operator asks node {} for {change:?}", place + 1));
-            simulation.cluster.change(place, change).map(drop)
+            simulation.cluster.note(|| format!("-- an operator asks node {} for {change:?}", position + 1));
+            simulation.cluster.change(position, change).map(drop)
         })
     }
 
@@ -77,44 +78,46 @@ impl Simulation {
         }
     }
 
-    /// An operator wants another leader, this one or any.
+    /// Requests a leadership transfer, with or without a target.
     pub fn transfer(&mut self) -> Result<(), Violation> {
-        self.on_client_server(|simulation, place| {
+        self.on_client_server(|simulation, position| {
             let count = simulation.cluster.servers.len() as u64;
             let target = NodeId(simulation.rng.random_range(1..=count));
             let target = simulation.rng.random_bool(0.8).then_some(target);
-            simulation.cluster.note(|| format!("-- node {} is to hand over to {target:?}", place + 1));
-            simulation.cluster.transfer(place, target).map(drop)
+            simulation.cluster.note(|| format!("-- node {} is to hand over to {target:?}", position + 1));
+            simulation.cluster.transfer(position, target).map(drop)
         })
     }
 
-    /// The places of the members of the present leader's configuration that exist; all, if nobody leads.
-    pub fn present_members(&self) -> impl Iterator<Item = usize> + '_ {
-        let leader = self.cluster.leader().and_then(|place| self.cluster.servers[place].node.as_ref());
+    /// Returns the positions of the current leader's members, or of all servers if there is no leader.
+    pub fn current_members(&self) -> impl Iterator<Item = usize> + '_ {
+        let leader = self.cluster.leader().and_then(|position| self.cluster.servers[position].node.as_ref());
         let members = leader.map(|node| node.membership().members());
         let count = self.cluster.servers.len();
-        (0..count).filter(move |place| {
-            members.as_ref().is_none_or(|members| members.contains(&self.cluster.servers[*place].config.id))
+        (0..count).filter(move |position| {
+            members
+                .as_ref()
+                .is_none_or(|members| members.contains(&self.cluster.servers[*position].config.id))
         })
     }
 }
 
 impl Cluster {
-    /// What the leader at `place` has committed in a step since it `was` so is on the disks of a quorum of the configuration by
-    /// which it was counted. That is the newest in its log before the step: a step counts first, and appends the configuration
-    /// after a joint one then; and it does not commit what it appends.
-    pub fn check_quorum_of_commit(&self, place: usize, was: &Status) -> Result<(), Violation> {
-        let Some(node) = &self.servers[place].node else { return Ok(()) };
+    /// Checks that what the leader at `position` committed since `was` is durable on a quorum. The relevant
+    /// configuration is the newest before the step, because a step commits before it leaves a joint configuration, and
+    /// never commits what it appends.
+    pub fn check_quorum_of_commit(&self, position: usize, was: &Status) -> Result<(), Violation> {
+        let Some(node) = &self.servers[position].node else { return Ok(()) };
         let status = node.status();
-        let lies = |place: usize| self.servers[place].disk.loses.is_some();
+        let lies = |position: usize| self.servers[position].disk.loses.is_some();
         let is_blind =
-            !self.oracle.watches_disk || self.oracle.has_lost_logs || (0..self.servers.len()).any(lies);
+            !self.oracle.checks_disk || self.oracle.has_lost_logs || (0..self.servers.len()).any(lies);
         if status.commit <= was.commit || status.role != labrys_raft::Role::Leader || is_blind {
             return Ok(());
         }
         let term = node.entry(status.commit).map(|entry| entry.term);
         let has_it = |id: NodeId| {
-            let server = self.servers.get(Cluster::place(id));
+            let server = self.servers.get(Cluster::position(id));
             server
                 .is_some_and(|server| server.disk.term_at(status.commit).map_or(true, |found| found == term))
         };
@@ -132,7 +135,7 @@ impl Cluster {
     }
 }
 
-/// The half of a configuration of which no majority has something; the only one, unless it is joint.
+/// Returns a voter set of `membership` in which no majority satisfies `has_it`.
 fn half_without_majority(membership: &Membership, has_it: impl Fn(NodeId) -> bool) -> Option<&[NodeId]> {
     let halves = [&membership.voters[..], &membership.outgoing].into_iter().filter(|half| !half.is_empty());
     let lacks_majority = |half: &&[NodeId]| half.iter().filter(|id| has_it(**id)).count() <= half.len() / 2;

@@ -1,23 +1,23 @@
-//! What must hold after every step of every node, whatever the network and the disks did.
+//! The properties checked after every step of every node.
 //!
-//! | property | where it is from | how it is seen |
+//! | property | source | check |
 //! | --- | --- | --- |
 //! | election safety | paper, Figure 3, 5.2 | one leader per term, by role and by the appends it sends |
 //! | leader append-only | Figure 3, 5.3 | a leader writes no truncation |
 //! | log matching | Figure 3, 5.3 | an (index, term) has one command and one term before it, in all logs ever written |
 //! | leader completeness | Figure 3, 5.4 | a new leader has every entry committed in an earlier term |
 //! | state machine safety | Figure 3, 5.4.3 | one entry per committed index |
-//! | applied once, in order | Figure 2 | the entries handed over are consecutive |
-//! | commit never regresses | Figure 2 | per life of a node |
-//! | committed by a quorum | 4.1, 4.3 of the thesis | what a leader commits is on the disks of a majority of the voters of the configuration by which it is counted, in a joint one of both halves |
+//! | applied once, in order | Figure 2 | the entries delivered are consecutive |
+//! | commit never regresses | Figure 2 | per incarnation |
+//! | committed by a quorum | 4.1, 4.3 of the thesis | a committed entry is durable on a quorum of the configuration that committed it |
 //! | durable before promised | Figure 2, 5.2 | votes, acknowledgements and terms sent are on the sender's disk |
-//! | restarts from its disk | thesis 5 | log and snapshots join, whatever was compacted |
-//! | snapshots are kept | this crate | what is to be sent or restored was not dropped; nothing is compacted that no snapshot has |
+//! | restarts from its disk | thesis 5 | the log and the snapshots fit together after any compaction |
+//! | snapshots are kept | this crate | no needed snapshot is dropped, and compaction never passes the snapshot |
 //! | reads are current | thesis 6.4 | a read sees everything acknowledged or read before it began |
 //! | tokens end once, definite means never | this crate | a definitely refused proposal is never committed |
 //! | nothing acknowledged is lost | — | checked against all state machines after healing |
 //!
-//! An outcome that nobody told the client (a crash, a lost leadership) is never taken for "did not happen".
+//! An unknown outcome, after a crash or a loss of leadership, is never treated as a definite failure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,7 +30,6 @@ use labrys_raft::{
 
 use crate::disk::Disk;
 
-/// The property that was violated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Property {
     ElectionSafety,
@@ -52,7 +51,6 @@ pub enum Property {
     Liveness,
 }
 
-/// What happened instead.
 #[derive(Clone, Debug)]
 pub struct Violation {
     pub property: Property,
@@ -65,32 +63,35 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Shorthand for a violation.
 pub fn violated<T>(property: Property, detail: String) -> Result<T, Violation> {
     Err(Violation { property, detail })
 }
 
-/// A client's operation that has not ended.
+/// A pending client operation.
 #[derive(Clone, Debug)]
 pub enum Open {
-    /// Of a command.
     Proposal,
-    /// With the position that it must see; if it is local, it may see anything.
-    Read { mode: ReadMode, must_see: LogIndex },
-    /// Of the membership.
+    /// `must_see` is the lowest index that the read may observe.
+    Read {
+        mode: ReadMode,
+        must_see: LogIndex,
+    },
+    /// A membership change.
     Change,
-    /// Of leadership.
+    /// A leadership transfer.
     Transfer,
 }
 
-/// Everything that was seen so far.
+/// The observations so far.
 #[derive(Debug, Default)]
 pub struct Oracle {
-    /// Whether to compare what is sent with what is on disk. Off to see whether the other properties notice by themselves.
-    pub watches_disk: bool,
-    /// Whether the node's own assertions count. Off for defects, with which a node reports and carries on.
+    /// Whether to check messages against the sender's disk. Disabled to test that the other properties catch the
+    /// consequences.
+    pub checks_disk: bool,
+    /// Whether the node's own assertions count as violations. Disabled for defects, with which a node continues after
+    /// one.
     pub trusts_assertions: bool,
-    /// Whether a disk was emptied behind Raft's back.
+    /// Whether any disk was wiped.
     pub has_lost_logs: bool,
     leaders: BTreeMap<Term, (NodeId, u64)>,
     by_position: BTreeMap<(LogIndex, Term), (Term, Payload)>,
@@ -100,15 +101,15 @@ pub struct Oracle {
     /// Which proposal a command came from; every command is proposed once.
     proposals: BTreeMap<Bytes, Token>,
     definitely_refused: BTreeMap<Token, ()>,
-    /// What clients were told to be done.
+    /// The proposals acknowledged to clients.
     pub acknowledged: BTreeMap<Token, LogIndex>,
-    /// The newest position that a client has seen: acknowledged, or read.
+    /// The highest index that any client has observed, by an acknowledgement or a read.
     seen: LogIndex,
-    /// What happened, so that a test can insist that schedules exercise something.
+    /// Event counts, so that a test can assert its coverage.
     pub counts: Counts,
 }
 
-/// How often something happened.
+/// Counts of events by name.
 pub type Counts = BTreeMap<&'static str, usize>;
 
 impl Oracle {
@@ -116,53 +117,53 @@ impl Oracle {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// A client hands in a proposal of a command that was never proposed before.
+    /// Records a proposal, whose command must be unique.
     pub fn proposed(&mut self, token: Token, command: Bytes) {
         self.open.insert(token, Open::Proposal);
         let earlier = self.proposals.insert(command, token);
         assert_eq!(earlier, None, "the test must not propose a command twice");
     }
 
-    /// A client hands in a read: it must see what any client has seen by now, unless it is local.
+    /// Records a read. Unless it is local, it must see everything that any client has observed.
     pub fn read_began(&mut self, token: Token, mode: ReadMode) {
         let must_see = if mode == ReadMode::Local { LogIndex(0) } else { self.seen };
         self.open.insert(token, Open::Read { mode, must_see });
     }
 
-    /// The driver does not give the answer to a read, because the lease was over when it had it.
-    pub fn gave_up(&mut self, token: Token) -> Result<(), Violation> {
+    /// Records that the driver discarded a read because its lease had expired.
+    pub fn read_discarded(&mut self, token: Token) -> Result<(), Violation> {
         self.ended(token).map(drop)
     }
 
-    /// An operator asks for something.
+    /// Records a membership change or transfer.
     pub fn operation_began(&mut self, token: Token, operation: Open) {
         self.open.insert(token, operation);
     }
 
-    /// A node crashed: its clients never hear of their operations, which may or may not happen.
+    /// Forgets the pending operations of a crashed node. Their outcomes are unknown.
     pub fn forgot(&mut self, tokens: impl IntoIterator<Item = Token>) {
         for token in tokens {
             self.open.remove(&token);
         }
     }
 
-    /// Operations whose clients still wait.
+    /// Iterates over the pending operations.
     pub fn open_operations(&self) -> impl Iterator<Item = Token> + '_ {
         self.open.keys().copied()
     }
 
-    /// A message is about to be sent.
+    /// Checks an outgoing message.
     pub fn on_send(
         &mut self,
         message: &Message,
-        life: u64,
+        incarnation: u64,
         disk: &Disk,
         node: &Node,
     ) -> Result<(), Violation> {
         if let MessageBody::Append { .. } = message.body {
-            self.leads(message.term, message.from, life)?;
+            self.leads(message.term, message.from, incarnation)?;
         }
-        if !self.watches_disk {
+        if !self.checks_disk {
             return Ok(());
         }
         let Message { from, to, term, body } = message;
@@ -181,7 +182,7 @@ impl Oracle {
                 fail(format!("node {from} campaigns in term {term} with {durable:?} on disk"))
             }
             MessageBody::AppendReply { outcome: Ok(matched), .. } => {
-                // Within a snapshot there is nothing to compare; what it holds is checked when it is restored.
+                // An index inside a snapshot is checked when that is restored.
                 let Ok(on_disk) = disk.term_at(*matched) else { return Ok(()) };
                 let in_memory = node.entry(*matched).map(|entry| entry.term);
                 let is_base = *matched < node.status().first_index;
@@ -196,7 +197,7 @@ impl Oracle {
         }
     }
 
-    /// A batch is about to be written by a node that was and is in these states.
+    /// Checks a batch that `node` issues. `was` is its status before the step.
     pub fn on_write(&mut self, node: &Node, was: &Status, batch: &PersistBatch) -> Result<(), Violation> {
         let is = node.status();
         if let Some(index) = batch.reset_after {
@@ -226,19 +227,19 @@ impl Oracle {
         Ok(())
     }
 
-    /// A node finished a step.
-    pub fn after_step(&mut self, node: &Node, was: &Status, life: u64) -> Result<(), Violation> {
+    /// Checks a node after a step.
+    pub fn after_step(&mut self, node: &Node, was: &Status, incarnation: u64) -> Result<(), Violation> {
         let is = node.status();
         if is.commit < was.commit {
             let what = format!("node {} goes back from commit {} to {}", is.id, was.commit, is.commit);
             return violated(Property::CommitNeverRegresses, what);
         }
-        // What a snapshot has brought is checked when it is restored.
+        // Entries from a snapshot are checked when it is restored.
         for index in (was.commit.0 + 1).max(is.first_index.0)..=is.commit.0 {
             self.on_commit(node, LogIndex(index))?;
         }
         if is.role == Role::Leader {
-            self.leads(is.term, is.id, life)?;
+            self.leads(is.term, is.id, incarnation)?;
             if was.role != Role::Leader || was.term != is.term {
                 self.new_leader_is_complete(node, is.term)?;
             }
@@ -246,13 +247,13 @@ impl Oracle {
         Ok(())
     }
 
-    fn leads(&mut self, term: Term, id: NodeId, life: u64) -> Result<(), Violation> {
-        let known = *self.leaders.entry(term).or_insert((id, life));
-        if known == (id, life) {
+    fn leads(&mut self, term: Term, id: NodeId, incarnation: u64) -> Result<(), Violation> {
+        let known = *self.leaders.entry(term).or_insert((id, incarnation));
+        if known == (id, incarnation) {
             return Ok(());
         }
         let what = format!(
-            "term {term} is led by node {} (life {}) and by node {id} (life {life})",
+            "term {term} is led by node {} (incarnation {}) and by node {id} (incarnation {incarnation})",
             known.0, known.1
         );
         violated(Property::ElectionSafety, what)
@@ -306,7 +307,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// A node begins its log again after a snapshot up to `index`.
+    /// Checks that a log reset is backed by a snapshot at `index`.
     fn on_reset(&mut self, is: &Status, index: LogIndex) -> Result<(), Violation> {
         if index > is.snapshot || index > is.commit {
             let what = format!("node {} drops its log for snapshot {index}, which it does not have", is.id);
@@ -315,7 +316,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// A node has replaced its state machine by what a snapshot holds.
+    /// Checks that a restored snapshot is a committed prefix.
     pub fn on_restore(&mut self, id: NodeId, machine: &[Entry]) -> Result<(), Violation> {
         let committed = self.committed.iter().map(|(entry, _)| entry);
         if machine.len() > self.committed.len() || !machine.iter().eq(committed.take(machine.len())) {
@@ -325,27 +326,27 @@ impl Oracle {
         Ok(())
     }
 
-    /// A node needs no log up to `up_to` any more.
+    /// Checks that a compaction is backed by a snapshot.
     pub fn on_compaction(&mut self, id: NodeId, up_to: LogIndex, disk: &Disk) -> Result<(), Violation> {
         let contained = disk.snapshots.last().map_or(LogIndex(0), |(snapshot, _)| snapshot.index());
-        if self.watches_disk && up_to > contained {
+        if self.checks_disk && up_to > contained {
             let what = format!("node {id} compacts up to {up_to}, but its snapshot ends at {contained}");
             return violated(Property::SnapshotsAreKept, what);
         }
         Ok(())
     }
 
-    /// A node hands `entries` to a state machine that was handed everything up to `handed_over` before.
+    /// Checks the entries delivered after index `delivered`.
     pub fn on_apply(
         &mut self,
         id: NodeId,
-        handed_over: LogIndex,
+        delivered: LogIndex,
         entries: &[(Entry, Option<Token>)],
     ) -> Result<(), Violation> {
         for (offset, (entry, token)) in entries.iter().enumerate() {
-            let expected = LogIndex(handed_over.0 + 1 + offset as u64);
+            let expected = LogIndex(delivered.0 + 1 + offset as u64);
             if entry.index != expected {
-                let what = format!("node {id} hands over entry {} in place of {expected}", entry.index);
+                let what = format!("node {id} delivers entry {} in place of {expected}", entry.index);
                 return violated(Property::AppliedOnceInOrder, what);
             }
             let open = token.and_then(|token| self.open.get(&token));
@@ -364,7 +365,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// A state machine has applied `entry`, and the client is told so.
+    /// Records the reply to a client whose entry was applied.
     pub fn acknowledge(&mut self, token: Token, entry: &Entry) -> Result<(), Violation> {
         match self.ended(token)? {
             Open::Proposal => {
@@ -386,7 +387,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// A read is answered by a node whose state machine has applied `applied`.
+    /// Checks a read served from a state machine at index `applied`.
     pub fn on_read_ready(
         &mut self,
         token: Token,
@@ -414,7 +415,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Anything else that a node did.
+    /// Checks any other effect.
     pub fn on_other(&mut self, id: NodeId, effect: &Effect) -> Result<(), Violation> {
         match effect {
             Effect::Refused { token, reason } => {
@@ -442,7 +443,7 @@ impl Oracle {
                 }
                 Ok(())
             }
-            // Its own proof must be one: nothing else may look like it.
+            // Without a wiped disk, this report is a false positive.
             Effect::FollowerLostLog { follower, .. } if self.trusts_assertions && !self.has_lost_logs => {
                 violated(
                     Property::OwnAssertions,
@@ -463,8 +464,7 @@ impl Oracle {
         }
     }
 
-    /// After healing: what clients were told to be done is in every member's state machine, and all are equal as far as they
-    /// are.
+    /// Checks, after healing, that every member has all acknowledged proposals, and that all state machines agree.
     pub fn check_machines<'a>(
         &self,
         machines: impl Iterator<Item = (&'a [Entry], bool)>,
@@ -487,7 +487,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// The proposal that an entry came from.
+    /// Returns the proposal that produced `entry`.
     fn token_in(&self, entry: &Entry) -> Option<Token> {
         match &entry.payload {
             Payload::Command(command) => self.proposals.get(command).copied(),

@@ -1,6 +1,5 @@
-//! 10,000 random schedules must keep every property of `oracle`; each defect must break one in some schedule. Defects that only
-//! cost progress, and those that need more luck than random schedules have, are shown going wrong, and right without them, in
-//! `tests/scenarios`.
+//! Every property of `oracle` must hold in 10,000 random schedules, and each defect must break one in some schedule.
+//! Defects that affect only liveness, or that random schedules rarely hit, are covered in `tests/scenarios`.
 
 use std::collections::BTreeSet;
 
@@ -9,19 +8,19 @@ use labrys_raft::{Defect, Defects};
 use crate::disk::Loss;
 use crate::oracle::Counts;
 use crate::oracle::Property::{self, *};
-use crate::simulation::{self, Setting, Simulation, WATCHED};
+use crate::simulation::{self, CHECKED, Setting, Simulation};
 
-/// How many schedules to run in all: `LABRYS_RAFT_SCHEDULES`, or as many as there should be at least.
+/// Returns the number of schedules to run: `LABRYS_RAFT_SCHEDULES`, or 10,000.
 #[allow(clippy::disallowed_methods, reason = "a test may be told how long to search")]
 fn schedules() -> u64 {
     std::env::var("LABRYS_RAFT_SCHEDULES").ok().and_then(|text| text.parse().ok()).unwrap_or(10_000)
 }
 
-/// They are run by so many threads.
+/// Number of threads.
 const PARTS: u64 = 4;
 
-/// How often things must happen at least, in sixteen schedules on average: schedules in which nothing happens keep every property.
-const LEAST_IN_SIXTEEN: [(&str, usize); 15] = [
+/// Minimum average count of each event per sixteen schedules. Idle schedules would pass vacuously.
+const MIN_PER_SIXTEEN_SCHEDULES: [(&str, usize); 15] = [
     ("proposals acknowledged", 160),
     ("terms", 32),
     ("crashes", 16),
@@ -39,11 +38,11 @@ const LEAST_IN_SIXTEEN: [(&str, usize); 15] = [
     ("local", 4),
 ];
 
-/// Runs the schedules of one part, of each four consecutive seeds one, and says what happened in them.
+/// Runs every `PARTS`-th seed, starting at `part`, and returns the event counts.
 fn run_part(part: u64) -> Counts {
     let mut total = Counts::new();
     for seed in (part..schedules()).step_by(PARTS as usize) {
-        let setting = Setting { compacts: seed / PARTS % 4 == 3, ..WATCHED };
+        let setting = Setting { compacts: seed / PARTS % 4 == 3, ..CHECKED };
         let counts = simulation::run(seed, setting)
             .unwrap_or_else(|_| panic!("{}", simulation::explain(seed, setting)));
         counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
@@ -62,66 +61,70 @@ fn each_of_10_000_random_schedules_keeps_every_property_and_heals() {
         }
     });
     println!("{total:?}");
-    for (what, least) in LEAST_IN_SIXTEEN {
+    for (what, least) in MIN_PER_SIXTEEN_SCHEDULES {
         let count = total.get(what).copied().unwrap_or_default();
         assert!(16 * count as u64 > least as u64 * schedules(), "too few {what}: {total:?}");
     }
 }
 
-/// The oracle does not compare promises with disks: only consequences count.
-const BLIND: Setting = Setting { ignores_disk: true, ..WATCHED };
+/// The oracle does not check messages against disks, so only their consequences count.
+const NO_DISK_CHECK: Setting = Setting { ignores_disk: true, ..CHECKED };
 
-/// Ways in which it shows that what a leader counted on is gone.
+/// The properties that can reveal lost entries.
 const LOST: &[Property] = &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost, LogMatching];
 
-/// In which schedules each defect breaks which of the properties, any of them.
+/// Each defect, the setting that exposes it, and the properties of which it must break one.
 const BREAKS: &[(Defect, Setting, &[Property])] = &[
-    (Defect::VoteNotPersisted, BLIND, &[ElectionSafety, LogMatching]),
-    (Defect::ElectionNoLogCheck, WATCHED, &[LeaderCompleteness]),
-    (Defect::ElectionCompareLengthOnly, BLIND, &[LeaderCompleteness]),
-    (Defect::StaleVoteCounted, BLIND, &[ElectionSafety, LogMatching]),
-    (Defect::QuorumOffByOne, BLIND, &[ElectionSafety, LeaderCompleteness]),
-    (Defect::UncleanElection, BLIND, &[StateMachineSafety, LeaderCompleteness]),
-    (Defect::HeartbeatTermRace, BLIND, &[ElectionSafety, LogMatching]),
-    (Defect::CommitIndexNotMin, WATCHED, &[StateMachineSafety]),
-    (Defect::TruncateCommitted, BLIND, &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost]),
-    (Defect::StaleAppendReplyCounted, BLIND, &[LeaderCompleteness, StateMachineSafety]),
-    (Defect::HeartbeatSkipsPrevCheck, BLIND, &[StateMachineSafety]),
-    (Defect::LocalLeaderRead, WATCHED, &[ReadsAreCurrent]),
-    (Defect::FollowerRead, WATCHED, &[ReadsAreCurrent]),
-    (Defect::ReadIndexNoCurrentTermCommit, BLIND, &[ReadsAreCurrent]),
-    (Defect::ReadIndexReuseOnRetry, BLIND, &[ReadsAreCurrent]),
-    (Defect::ReadIndexNotWaitingApply, BLIND, &[ReadsAreCurrent]),
+    (Defect::VoteNotPersisted, NO_DISK_CHECK, &[ElectionSafety, LogMatching]),
+    (Defect::ElectionNoLogCheck, CHECKED, &[LeaderCompleteness]),
+    (Defect::ElectionCompareLengthOnly, NO_DISK_CHECK, &[LeaderCompleteness]),
+    (Defect::StaleVoteCounted, NO_DISK_CHECK, &[ElectionSafety, LogMatching]),
+    (Defect::QuorumOffByOne, NO_DISK_CHECK, &[ElectionSafety, LeaderCompleteness]),
+    (Defect::UncleanElection, NO_DISK_CHECK, &[StateMachineSafety, LeaderCompleteness]),
+    (Defect::HeartbeatTermRace, NO_DISK_CHECK, &[ElectionSafety, LogMatching]),
+    (Defect::CommitIndexNotMin, CHECKED, &[StateMachineSafety]),
+    (
+        Defect::TruncateCommitted,
+        NO_DISK_CHECK,
+        &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost],
+    ),
+    (Defect::StaleAppendReplyCounted, NO_DISK_CHECK, &[LeaderCompleteness, StateMachineSafety]),
+    (Defect::HeartbeatSkipsPrevCheck, NO_DISK_CHECK, &[StateMachineSafety]),
+    (Defect::LocalLeaderRead, CHECKED, &[ReadsAreCurrent]),
+    (Defect::FollowerRead, CHECKED, &[ReadsAreCurrent]),
+    (Defect::ReadIndexNoCurrentTermCommit, NO_DISK_CHECK, &[ReadsAreCurrent]),
+    (Defect::ReadIndexReuseOnRetry, NO_DISK_CHECK, &[ReadsAreCurrent]),
+    (Defect::ReadIndexNotWaitingApply, NO_DISK_CHECK, &[ReadsAreCurrent]),
     (
         Defect::MembershipAppliedAtCommit,
-        BLIND,
+        NO_DISK_CHECK,
         &[LeaderCompleteness, StateMachineSafety, ElectionSafety, Liveness],
     ),
-    (Defect::FollowerAcksBeforeFsync, WATCHED, &[DurableBeforePromised]),
-    (Defect::FollowerAcksBeforeFsync, BLIND, LOST),
-    (Defect::LeaderAcksBeforeFsync, WATCHED, &[CommittedByQuorum]),
-    (Defect::LeaderAcksBeforeFsync, BLIND, LOST),
-    (Defect::CompactionDropsLiveEntries, WATCHED, &[SnapshotsAreKept]),
-    (Defect::CompactionDropsLiveEntries, BLIND, &[StartsFromItsDisk, Liveness]),
+    (Defect::FollowerAcksBeforeFsync, CHECKED, &[DurableBeforePromised]),
+    (Defect::FollowerAcksBeforeFsync, NO_DISK_CHECK, LOST),
+    (Defect::LeaderAcksBeforeFsync, CHECKED, &[CommittedByQuorum]),
+    (Defect::LeaderAcksBeforeFsync, NO_DISK_CHECK, LOST),
+    (Defect::CompactionDropsLiveEntries, CHECKED, &[SnapshotsAreKept]),
+    (Defect::CompactionDropsLiveEntries, NO_DISK_CHECK, &[StartsFromItsDisk, Liveness]),
     (
         Defect::SnapshotInstallKeepsLog,
-        Setting { compacts: true, ..WATCHED },
+        Setting { compacts: true, ..CHECKED },
         &[StateMachineSafety, LogMatching, Liveness],
     ),
-    (Defect::SnapshotInstallBoundaryBeforeData, WATCHED, &[DurableBeforePromised]),
+    (Defect::SnapshotInstallBoundaryBeforeData, CHECKED, &[DurableBeforePromised]),
     (
         Defect::SnapshotInstallBoundaryBeforeData,
-        Setting { compacts: true, ..BLIND },
+        Setting { compacts: true, ..NO_DISK_CHECK },
         &[LeaderCompleteness, StateMachineSafety, NothingAcknowledgedIsLost, StartsFromItsDisk],
     ),
-    (Defect::SnapshotIndexOffByOne, WATCHED, &[AppliedOnceInOrder]),
+    (Defect::SnapshotIndexOffByOne, CHECKED, &[AppliedOnceInOrder]),
 ];
 
-/// How many schedules a defect may take to be noticed.
+/// Maximum schedules to detect a defect.
 const DEFECT_BUDGET: u64 = 20_000;
 
-/// Asserts that `defect` is noticed by what the cluster does, and not by a node's own assertions.
-fn is_noticed(defect: Defect, setting: Setting, expected: &[Property]) {
+/// Asserts that `defect` is detected by the cluster's behaviour, not by a node's own assertions.
+fn assert_detected(defect: Defect, setting: Setting, expected: &[Property]) {
     let setting = Setting { defects: Defects::NONE.with(defect), ..setting };
     let violations = (0..DEFECT_BUDGET).filter_map(|seed| simulation::run(seed, setting).err());
     let found = violations.map(|violation| violation.property).find(|found| expected.contains(found));
@@ -132,15 +135,15 @@ fn is_noticed(defect: Defect, setting: Setting, expected: &[Property]) {
 fn every_defect_breaks_a_property_in_some_schedule() {
     std::thread::scope(|scope| {
         for (defect, setting, expected) in BREAKS {
-            scope.spawn(move || is_noticed(*defect, *setting, expected));
+            scope.spawn(move || assert_detected(*defect, *setting, expected));
         }
     });
 }
 
-/// The first words of the broken promises that schedules begin with in which the disk of node 1 lies in this way. What a
-/// leader counts of its own disk is a promise to itself and no message; it may show first as an incomplete leader instead.
-fn noticed_with_a_disk_that_loses(loss: Loss) -> BTreeSet<String> {
-    let setting = Setting { first_disk_loses: Some(loss), ..WATCHED };
+/// Returns the first words of the durability violations found when node 1's disk lies in this way. A leader's count of
+/// its own disk involves no message, so it may surface as a leader completeness violation instead.
+fn violations_with_lying_disk(loss: Loss) -> BTreeSet<String> {
+    let setting = Setting { first_disk_loses: Some(loss), ..CHECKED };
     let violations = (0..100).filter_map(|seed| simulation::run(seed, setting).err());
     let promises = violations.filter(|violation| violation.property == DurableBeforePromised);
     let first_words = promises.map(|violation| {
@@ -151,18 +154,18 @@ fn noticed_with_a_disk_that_loses(loss: Loss) -> BTreeSet<String> {
     first_words.collect()
 }
 
-/// The node keeps its promises as far as it knows; the oracle compares them with what is really on disk.
+/// The node behaves correctly as far as it knows; the oracle checks what is really on disk.
 #[test]
-fn a_promise_that_is_not_on_disk_is_noticed_whether_it_is_a_term_a_vote_or_an_entry() {
+fn oracle_detects_a_term_vote_or_entry_that_is_not_on_disk() {
     let expected = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<BTreeSet<_>>();
-    assert_eq!(noticed_with_a_disk_that_loses(Loss::HardState), expected(&["speaks in term"]));
-    assert_eq!(noticed_with_a_disk_that_loses(Loss::Vote), expected(&["campaigns in term", "votes for"]));
-    assert_eq!(noticed_with_a_disk_that_loses(Loss::Entries), expected(&["acknowledges entry"]));
+    assert_eq!(violations_with_lying_disk(Loss::HardState), expected(&["speaks in term"]));
+    assert_eq!(violations_with_lying_disk(Loss::Vote), expected(&["campaigns in term", "votes for"]));
+    assert_eq!(violations_with_lying_disk(Loss::Entries), expected(&["acknowledges entry"]));
 }
 
 #[test]
 fn a_schedule_is_a_function_of_its_seed_down_to_every_effect() {
-    let setting = Setting { traces: true, ..WATCHED };
+    let setting = Setting { traces: true, ..CHECKED };
     let mut lines = 0;
     for seed in 0..50 {
         let trace = || {

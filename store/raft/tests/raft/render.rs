@@ -1,6 +1,6 @@
-//! One line of text for each thing that a node does: for scenario files and for traces of failing schedules.
+//! Renders effects as single lines, for scenario files and the traces of failing schedules.
 //!
-//! An entry is written `index/term`, a command after it if it is text.
+//! An entry is written `index/term`, followed by its command if that is text.
 
 use labrys_raft::{
     Effect, Entry, HardState, Message, MessageBody, NodeId, Payload, PersistBatch, RefusalReason, Role,
@@ -52,7 +52,7 @@ pub fn message(message: &Message) -> String {
         ),
         MessageBody::InstallSnapshot { snapshot: sent, offset, data, round } => {
             let part = if data.is_empty() {
-                format!("how much from {offset}?")
+                format!("probe at {offset}?")
             } else {
                 format!("bytes {offset}..{}", offset + data.len() as u64)
             };
@@ -81,23 +81,21 @@ pub fn hard_state(hard_state: &HardState) -> String {
         .map_or(format!("term {term}, no vote"), |candidate| format!("term {term}, vote for {candidate}"))
 }
 
-/// What goes to the disk.
 pub fn batch(batch: &PersistBatch) -> String {
     let mut parts = Vec::new();
-    parts.extend(batch.reset_after.map(|index| format!("begin anew after {index}")));
+    parts.extend(batch.reset_after.map(|index| format!("reset after {index}")));
     parts.extend(batch.truncate_from.map(|from| format!("drop from {from}")));
     parts.extend((!batch.entries.is_empty()).then(|| format!("append {}", entries(&batch.entries))));
     parts.extend(batch.hard_state.as_ref().map(hard_state));
     format!("#{}: {}", batch.sequence, parts.join("; "))
 }
 
-/// What `node` does.
 pub fn effect(node: NodeId, effect: &Effect) -> String {
     match effect {
         Effect::Persist(written) => format!("{node} writes {}", batch(written)),
         Effect::Send(sent) => message(sent),
         Effect::Apply { entries: list } => {
-            format!("{node} hands over {}", entries(list.iter().map(|(entry, _)| entry)))
+            format!("{node} delivers {}", entries(list.iter().map(|(entry, _)| entry)))
         }
         Effect::RestoreSnapshot { snapshot: restored } => {
             format!("{node} restores {}", snapshot(restored))
@@ -109,8 +107,8 @@ pub fn effect(node: NodeId, effect: &Effect) -> String {
             let end = offset + data.len() as u64;
             format!("{node} keeps bytes {offset}..{end} of {}", snapshot(received))
         }
-        Effect::CompactLog { up_to } => format!("{node} needs no log up to {up_to}"),
-        Effect::DropSnapshots { below } => format!("{node} needs no snapshots below {below}"),
+        Effect::CompactLog { up_to } => format!("{node} compacts the log up to {up_to}"),
+        Effect::DropSnapshots { below } => format!("{node} drops snapshots below {below}"),
         Effect::ReadReady { token, index, valid_until_ms } => {
             let until = valid_until_ms.map(|ms| format!(", until {ms} ms")).unwrap_or_default();
             format!("{node} read {token} is ready at {index}{until}")
@@ -132,7 +130,6 @@ pub fn effect(node: NodeId, effect: &Effect) -> String {
     }
 }
 
-/// A node at a glance.
 pub fn status(status: &Status) -> String {
     let leader = status.leader.map_or("?".to_owned(), |leader| leader.to_string());
     format!(
@@ -161,7 +158,7 @@ fn refusal(reason: RefusalReason) -> String {
         RefusalReason::NotLeader { leader: None } => "not the leader".to_owned(),
         RefusalReason::ChangeRefused(refusal) => refusal.to_string(),
         RefusalReason::Transferring { to } => format!("handing over to {to}"),
-        RefusalReason::TransferGivenUp => "transfer given up".to_owned(),
+        RefusalReason::TransferTimedOut => "transfer timed out".to_owned(),
         RefusalReason::Overloaded => "overloaded".to_owned(),
         RefusalReason::Superseded => "superseded".to_owned(),
         RefusalReason::LeadershipLost => "leadership lost".to_owned(),

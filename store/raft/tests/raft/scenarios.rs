@@ -1,29 +1,29 @@
-//! Runs the scenario files of `tests/scenarios`: prose and pictures in comments, then a command, `----`, and what happens.
+//! Runs the scenario files in `tests/scenarios`. Each case is a command, `----`, and the expected output.
 //!
-//! `REWRITE=1 cargo test -p labrys-raft --test raft scenario` records again what happens; read the difference before
-//! committing it. The oracle looks on: a violation fails the test, or is part of the output if a defect is switched on.
+//! `REWRITE=1 cargo test -p labrys-raft --test raft scenario` re-records the output; review the diff before committing.
+//! An oracle violation fails the test, unless a defect is enabled, in which case it is part of the output.
 //!
 //! | verb | what it does |
 //! | --- | --- |
-//! | `cluster nodes=N` | a new cluster, all up; `down=(…)` not started; `voters=M`: nodes above M do not belong to it yet; `pre-vote=no`, `check-quorum=no`, `lease-reads=yes`, `batch=`, `batch-bytes=`, `inflight=`, `pending=`, `kept=`, `chunk=`, `defect=` configure it; `watch-disk=no` makes the oracle blind for broken promises; `disk=manual`, `apply=manual` leave syncing and applying to the script. Input lines `2: log=1,1,3 term=4 vote=1` say what is on a disk |
+//! | `cluster nodes=N` | a new cluster, all up; `down=(…)` not started; `voters=M`: nodes above M do not belong to it yet; `pre-vote=no`, `check-quorum=no`, `lease-reads=yes`, `batch=`, `batch-bytes=`, `inflight=`, `pending=`, `kept=`, `chunk=`, `defect=` configure it; `watch-disk=no` disables the oracle's durability checks; `disk=manual`, `apply=manual` leave syncing and applying to the script. Input lines `2: log=1,1,3 term=4 vote=1` say what is on a disk |
 //! | `automatic` | `disk=yes`, `disk=no`, `apply=…` from now on |
-//! | `timeout node=N` | two election timeouts pass for it at once |
+//! | `timeout node=N` | advances its clock by two election timeouts |
 //! | `tick by=MS` | time passes, for `node=` or all |
-//! | `deliver`, `drop`, `duplicate` | the messages on their way that match `from=`, `to=`, `kind=`; the first `count=` of them; `latest` begins with the newest |
-//! | `settle` | delivers, syncs and applies until nothing moves; `quiet` leaves messages and writes out of the output |
+//! | `deliver`, `drop`, `duplicate` | the in-flight messages that match `from=`, `to=`, `kind=`; the first `count=` of them; `latest` begins with the newest |
+//! | `settle` | delivers, syncs and applies until the cluster is quiescent; `quiet` leaves messages and writes out of the output |
 //! | `sync`, `apply` | the disk, the state machine of `node=` or all; `count=` batches or entries |
 //! | `change node=N` | an operator asks for `add=ID`, `promote=ID`, `remove=ID`; `joint` takes lists: `promote=(…) remove=(…) demote=(…)` |
 //! | `snapshot` | `node=` takes a snapshot of what it has applied |
-//! | `work` | the disk of `node=` does `count=` of its jobs with snapshots: store, read, write |
-//! | `damage` | the next snapshot that `node=` receives arrives with a wrong bit |
-//! | `propose node=N command=TEXT`, `read node=N` | what a client does; `mode=log`, `follower`, `lease`, `local` in place of ReadIndex. A paused node that reads was stopped within a step |
-//! | `transfer node=N to=M` | an operator wants M to lead |
+//! | `work` | runs `count=` snapshot jobs of `node=`: store, read, write |
+//! | `damage` | the next snapshot that `node=` receives arrives with a flipped bit |
+//! | `propose node=N command=TEXT`, `read node=N` | client requests; `mode=log`, `follower`, `lease`, `local` in place of ReadIndex. A paused node that reads was stopped within a step |
+//! | `transfer node=N to=M` | transfers leadership to M |
 //! | `crash`, `start` | `node=` loses all that is not synced; starts from its disk; `applied=` survives |
 //! | `wipe` | the disk of `node=`, which is down, is emptied |
-//! | `pause`, `resume` | `node=` is stopped; goes on, `by=` ms later |
+//! | `pause`, `resume` | `node=` is paused; resumes `by=` ms later |
 //! | `partition a=(1,2) b=(3)` | nothing passes between the two sides any more; `one-way`: not from a to b |
-//! | `reconnect` | all links are whole |
-//! | `status`, `logs`, `disks`, `members`, `network` | a look at `node=` or all |
+//! | `reconnect` | heals all partitions |
+//! | `status`, `logs`, `disks`, `members`, `network` | prints the state of `node=` or of all nodes |
 
 use std::fmt::Write;
 
@@ -51,8 +51,8 @@ fn scenario_files_happen_as_written() {
     });
 }
 
-/// A scenario that needs more than this to come to rest never does.
-const MOST_MESSAGES: usize = 10_000;
+/// A scenario that needs more messages than this to settle is livelocked.
+const MAX_MESSAGES: usize = 10_000;
 
 /// A script in progress.
 struct Script {
@@ -68,7 +68,7 @@ impl Script {
         Script { cluster, automatic_disk: true, automatic_apply: true, cut: Vec::new() }
     }
 
-    /// Runs a command; its output is what happened.
+    /// Runs a command and returns its trace.
     fn run(&mut self, case: &mut TestCase) -> Result<String, DataDrivenError> {
         self.cluster.trace = Some(Vec::new());
         let quiet = case.take_flag("quiet")?;
@@ -77,7 +77,7 @@ impl Script {
             "status" | "logs" | "disks" | "members" | "network" => self.show(case)?,
             _ => {
                 if let Err(violation) = self.act(case)? {
-                    // Only a defect excuses a violation; without one, not even REWRITE records it.
+                    // Without a defect, a violation is an error even under REWRITE.
                     if self.cluster.servers.iter().all(|server| server.config.defects.is_empty()) {
                         return Err(DataDrivenError::Argument(violation.to_string()));
                     }
@@ -107,21 +107,21 @@ impl Script {
         });
         *self = Script { cluster: Cluster::new(configs), ..Script::new() };
         self.cluster.oracle.trusts_assertions = template.defects.is_empty();
-        self.cluster.oracle.watches_disk = yes(case, "watch-disk")?.unwrap_or(true);
+        self.cluster.oracle.checks_disk = yes(case, "watch-disk")?.unwrap_or(true);
         self.automatic_disk = case.try_take_arg::<String>("disk")?.as_deref() != Some("manual");
         self.automatic_apply = case.try_take_arg::<String>("apply")?.as_deref() != Some("manual");
         for line in case.input.lines() {
             self.fill_disk(line)?;
         }
         let down: Vec<u64> = case.try_take_args("down")?.unwrap_or_default();
-        for place in (0..count as usize).filter(|place| !down.contains(&(*place as u64 + 1))) {
-            self.start(place, 0)?;
+        for position in (0..count as usize).filter(|position| !down.contains(&(*position as u64 + 1))) {
+            self.start(position, 0)?;
         }
         self.show_status(&self.all())
     }
 
-    fn start(&mut self, place: usize, applied: u64) -> Result<(), DataDrivenError> {
-        let started = self.cluster.start(place, LogIndex(applied));
+    fn start(&mut self, position: usize, applied: u64) -> Result<(), DataDrivenError> {
+        let started = self.cluster.start(position, LogIndex(applied));
         started.map_err(|violation| DataDrivenError::Argument(violation.to_string()))
     }
 
@@ -150,8 +150,8 @@ impl Script {
     fn fill_disk(&mut self, line: &str) -> Result<(), DataDrivenError> {
         let bad = || DataDrivenError::Parse(format!("not a disk: {line}"));
         let (id, rest) = line.split_once(':').ok_or_else(bad)?;
-        let place = id.trim().parse::<usize>().map_err(|_| bad())? - 1;
-        let disk = &mut self.cluster.servers.get_mut(place).ok_or_else(bad)?.disk;
+        let position = id.trim().parse::<usize>().map_err(|_| bad())? - 1;
+        let disk = &mut self.cluster.servers.get_mut(position).ok_or_else(bad)?.disk;
         for word in rest.split_whitespace() {
             let (name, value) = word.split_once('=').ok_or_else(bad)?;
             let numbers: Result<Vec<u64>, _> = value.split(',').map(str::parse).collect();
@@ -168,9 +168,9 @@ impl Script {
         Ok(())
     }
 
-    /// The verbs that move something.
+    /// Runs a command that changes the cluster.
     fn act(&mut self, case: &mut TestCase) -> Result<Result<(), Violation>, DataDrivenError> {
-        let places = self.places(case)?;
+        let positions = self.positions(case)?;
         let count: usize = case.try_take_arg("count")?.unwrap_or(usize::MAX);
         let by_ms: u64 = case.try_take_arg("by")?.unwrap_or(0);
         match case.directive.as_str() {
@@ -179,66 +179,70 @@ impl Script {
                 self.automatic_apply = yes(case, "apply")?.unwrap_or(self.automatic_apply);
                 Ok(self.settle_servers())
             }
-            "timeout" => Ok(self.on_each(&places, |cluster, place| cluster.tick(place, 200))),
-            "tick" => Ok(self.on_each(&places, |cluster, place| cluster.tick(place, by_ms))),
+            "timeout" => Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, 200))),
+            "tick" => Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, by_ms))),
             "deliver" | "drop" | "duplicate" => self.move_messages(case, count),
             "settle" => Ok(self.settle()),
-            "sync" => Ok(self.on_each(&places, |cluster, place| cluster.sync(place, count))),
-            "apply" => Ok(self.on_each(&places, |cluster, place| cluster.apply(place, count))),
+            "sync" => Ok(self.on_each(&positions, |cluster, position| cluster.sync(position, count))),
+            "apply" => Ok(self.on_each(&positions, |cluster, position| cluster.apply(position, count))),
             "snapshot" => {
-                for place in places {
-                    let taken = self.cluster.take_snapshot(place);
+                for position in positions {
+                    let taken = self.cluster.take_snapshot(position);
                     let what = taken.map_or("nothing new".to_owned(), |taken| render::snapshot(&taken));
-                    self.cluster.note(|| format!("{} takes {what}", place + 1));
+                    self.cluster.note(|| format!("{} takes {what}", position + 1));
                 }
                 Ok(self.settle_servers())
             }
-            "work" => Ok(self.on_each(&places, |cluster, place| cluster.work(place, count))),
+            "work" => Ok(self.on_each(&positions, |cluster, position| cluster.work(position, count))),
             "damage" => {
-                places.iter().for_each(|place| self.cluster.servers[*place].disk.damages_next = true);
+                positions
+                    .iter()
+                    .for_each(|position| self.cluster.servers[*position].disk.damages_next = true);
                 Ok(Ok(()))
             }
             "propose" => {
                 let command = Bytes::from(case.take_arg::<String>("command")?);
-                Ok(self.on_each(&places, |cluster, place| {
-                    cluster.propose(place, Some(command.clone())).map(drop)
+                Ok(self.on_each(&positions, |cluster, position| {
+                    cluster.propose(position, Some(command.clone())).map(drop)
                 }))
             }
             "change" => {
-                let change = take_change(case)?;
-                Ok(self.on_each(&places, |cluster, place| cluster.change(place, change.clone()).map(drop)))
+                let change = replay_batch(case)?;
+                Ok(self.on_each(&positions, |cluster, position| {
+                    cluster.change(position, change.clone()).map(drop)
+                }))
             }
             "read" => {
                 let mode = take_read_mode(case)?;
-                Ok(self.on_each(&places, |cluster, place| cluster.read(place, mode).map(drop)))
+                Ok(self.on_each(&positions, |cluster, position| cluster.read(position, mode).map(drop)))
             }
             "transfer" => {
                 let target = case.try_take_arg::<u64>("to")?.map(NodeId);
-                Ok(self.on_each(&places, |cluster, place| cluster.transfer(place, target).map(drop)))
+                Ok(self.on_each(&positions, |cluster, position| cluster.transfer(position, target).map(drop)))
             }
             "crash" => {
-                for place in places {
-                    self.cluster.stop(place);
-                    self.cluster.servers[place].disk.crash_losing_everything_unsynced();
+                for position in positions {
+                    self.cluster.stop(position);
+                    self.cluster.servers[position].disk.crash_losing_everything_unsynced();
                 }
                 Ok(Ok(()))
             }
             "wipe" => {
                 self.cluster.oracle.has_lost_logs = true;
-                places.iter().for_each(|place| self.cluster.servers[*place].disk = Disk::default());
+                positions.iter().for_each(|position| self.cluster.servers[*position].disk = Disk::default());
                 Ok(Ok(()))
             }
             "start" => {
                 let applied: u64 = case.try_take_arg("applied")?.unwrap_or(0);
-                Ok(places.iter().try_for_each(|place| self.cluster.start(*place, LogIndex(applied))))
+                Ok(positions.iter().try_for_each(|position| self.cluster.start(*position, LogIndex(applied))))
             }
             "pause" => {
-                places.iter().for_each(|place| self.cluster.servers[*place].paused = true);
+                positions.iter().for_each(|position| self.cluster.servers[*position].paused = true);
                 Ok(Ok(()))
             }
             "resume" => {
-                places.iter().for_each(|place| self.cluster.servers[*place].paused = false);
-                Ok(self.on_each(&places, |cluster, place| cluster.tick(place, by_ms)))
+                positions.iter().for_each(|position| self.cluster.servers[*position].paused = false);
+                Ok(self.on_each(&positions, |cluster, position| cluster.tick(position, by_ms)))
             }
             "partition" => {
                 let one_way = case.take_flag("one-way")?;
@@ -257,11 +261,11 @@ impl Script {
         }
     }
 
-    /// All places, or those of `node=`.
-    fn places(&self, case: &mut TestCase) -> Result<Vec<usize>, DataDrivenError> {
+    /// Returns the positions selected by `node=`, or all.
+    fn positions(&self, case: &mut TestCase) -> Result<Vec<usize>, DataDrivenError> {
         let ids: Option<Vec<u64>> = case.try_take_args("node")?;
-        let places = ids.map(|ids| ids.into_iter().map(|id| id as usize - 1).collect());
-        Ok(places.unwrap_or_else(|| self.all()))
+        let positions = ids.map(|ids| ids.into_iter().map(|id| id as usize - 1).collect());
+        Ok(positions.unwrap_or_else(|| self.all()))
     }
 
     fn all(&self) -> Vec<usize> {
@@ -270,27 +274,27 @@ impl Script {
 
     fn on_each(
         &mut self,
-        places: &[usize],
+        positions: &[usize],
         action: impl Fn(&mut Cluster, usize) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
-        for place in places {
-            action(&mut self.cluster, *place)?;
+        for position in positions {
+            action(&mut self.cluster, *position)?;
             self.settle_servers()?;
         }
         Ok(())
     }
 
-    /// Disks and state machines do at once what they do by themselves. True if there was anything to do.
+    /// Runs the pending disk and state machine work that is set to automatic.
     fn settle_servers(&mut self) -> Result<(), Violation> {
-        for place in self.all() {
-            while self.automatic_disk && self.cluster.servers[place].disk.unsynced() > 0 {
-                self.cluster.sync(place, usize::MAX)?;
+        for position in self.all() {
+            while self.automatic_disk && self.cluster.servers[position].disk.unsynced() > 0 {
+                self.cluster.sync(position, usize::MAX)?;
             }
-            while self.automatic_disk && self.cluster.servers[place].disk.jobs() > 0 {
-                self.cluster.work(place, usize::MAX)?;
+            while self.automatic_disk && self.cluster.servers[position].disk.jobs() > 0 {
+                self.cluster.work(position, usize::MAX)?;
             }
             if self.automatic_apply {
-                self.cluster.apply(place, usize::MAX)?;
+                self.cluster.apply(position, usize::MAX)?;
             }
         }
         Ok(())
@@ -337,7 +341,7 @@ impl Script {
     }
 
     fn deliver(&mut self, message: labrys_raft::Message) -> Result<(), Violation> {
-        let to = Cluster::place(message.to);
+        let to = Cluster::position(message.to);
         let is_stuck =
             self.cut.contains(&(message.from, message.to)) || self.cluster.servers[to].node.is_none();
         if is_stuck {
@@ -352,12 +356,12 @@ impl Script {
         self.settle_servers()
     }
 
-    /// Until nothing moves; what a paused server would receive stays on its way.
+    /// Runs until the cluster is quiescent. Messages to paused servers stay in flight.
     fn settle(&mut self) -> Result<(), Violation> {
-        for _ in 0..MOST_MESSAGES {
+        for _ in 0..MAX_MESSAGES {
             self.settle_servers()?;
             let paused =
-                |message: &labrys_raft::Message| self.cluster.servers[Cluster::place(message.to)].paused;
+                |message: &labrys_raft::Message| self.cluster.servers[Cluster::position(message.to)].paused;
             let Some(position) = self.cluster.network.iter().position(|message| !paused(message)) else {
                 return Ok(());
             };
@@ -368,30 +372,30 @@ impl Script {
     }
 
     fn show(&mut self, case: &mut TestCase) -> Result<String, DataDrivenError> {
-        let places = self.places(case)?;
+        let positions = self.positions(case)?;
         match case.directive.as_str() {
-            "status" => self.show_status(&places),
-            "logs" => Ok(self.show_logs(&places)),
-            "disks" => Ok(self.show_disks(&places)),
-            "members" => Ok(self.show_members(&places)),
+            "status" => self.show_status(&positions),
+            "logs" => Ok(self.show_logs(&positions)),
+            "disks" => Ok(self.show_disks(&positions)),
+            "members" => Ok(self.show_members(&positions)),
             _ => Ok(self.cluster.network.iter().map(|message| render::message(message) + "\n").collect()),
         }
     }
 
-    fn show_status(&self, places: &[usize]) -> Result<String, DataDrivenError> {
-        let line = |place: &usize| match self.cluster.status(*place) {
+    fn show_status(&self, positions: &[usize]) -> Result<String, DataDrivenError> {
+        let line = |position: &usize| match self.cluster.status(*position) {
             Some(status) => render::status(&status) + "\n",
-            None => format!("{}: down\n", place + 1),
+            None => format!("{}: down\n", position + 1),
         };
-        Ok(places.iter().map(line).collect())
+        Ok(positions.iter().map(line).collect())
     }
 
     /// The terms of the entries in memory; `|` follows the last one known to be committed.
-    fn show_logs(&self, places: &[usize]) -> String {
+    fn show_logs(&self, positions: &[usize]) -> String {
         let mut output = String::new();
-        for place in places {
-            let Some(node) = &self.cluster.servers[*place].node else { continue };
-            let _ = write!(output, "{}:", place + 1);
+        for position in positions {
+            let Some(node) = &self.cluster.servers[*position].node else { continue };
+            let _ = write!(output, "{}:", position + 1);
             let first = node.status().first_index.0;
             if first > 1 {
                 let _ = write!(output, " [1..{}]", first - 1);
@@ -410,33 +414,33 @@ impl Script {
         output
     }
 
-    fn show_members(&self, places: &[usize]) -> String {
-        let line = |place: &usize| {
-            let node = self.cluster.servers[*place].node.as_ref();
-            node.map(|node| format!("{}: {}\n", place + 1, node.membership())).unwrap_or_default()
+    fn show_members(&self, positions: &[usize]) -> String {
+        let line = |position: &usize| {
+            let node = self.cluster.servers[*position].node.as_ref();
+            node.map(|node| format!("{}: {}\n", position + 1, node.membership())).unwrap_or_default()
         };
-        places.iter().map(line).collect()
+        positions.iter().map(line).collect()
     }
 
-    fn show_disks(&self, places: &[usize]) -> String {
-        let line = |place: &usize| {
-            let disk = &self.cluster.servers[*place].disk;
+    fn show_disks(&self, positions: &[usize]) -> String {
+        let line = |position: &usize| {
+            let disk = &self.cluster.servers[*position].disk;
             let hard_state = render::hard_state(&disk.hard_state);
             let snapshots =
                 disk.snapshots.iter().map(|(snapshot, _)| format!("{}; ", render::snapshot(snapshot)));
             format!(
                 "{}: {hard_state}; {}log [{}]; {} unsynced\n",
-                place + 1,
+                position + 1,
                 snapshots.collect::<String>(),
                 render::entries(&disk.entries),
                 disk.unsynced()
             )
         };
-        places.iter().map(line).collect()
+        positions.iter().map(line).collect()
     }
 }
 
-/// A log with these terms. Equal terms at equal places mean equal entries.
+/// Returns a log with these terms. Entries with equal index and term are equal.
 fn entries_of(terms: &[u64]) -> Vec<Entry> {
     let entry = |(offset, term): (usize, &u64)| Entry {
         term: Term(*term),
@@ -446,14 +450,14 @@ fn entries_of(terms: &[u64]) -> Vec<Entry> {
     terms.iter().enumerate().map(entry).collect()
 }
 
-/// `mode=`, ReadIndex without it.
+/// Parses `mode=`, which defaults to ReadIndex.
 fn take_read_mode(case: &mut TestCase) -> Result<ReadMode, DataDrivenError> {
     let mode: Option<String> = case.try_take_arg("mode")?;
     mode.map_or(Ok(ReadMode::ReadIndex), |mode| mode.parse().map_err(DataDrivenError::Argument))
 }
 
-/// The change that the arguments of `change` describe.
-fn take_change(case: &mut TestCase) -> Result<Change, DataDrivenError> {
+/// Parses the arguments of `change`.
+fn replay_batch(case: &mut TestCase) -> Result<Change, DataDrivenError> {
     let joint = case.take_flag("joint")?;
     let mut take = |name| case.try_take_args::<u64>(name);
     let (add, promote, remove, demote) = (take("add")?, take("promote")?, take("remove")?, take("demote")?);
@@ -468,7 +472,7 @@ fn take_change(case: &mut TestCase) -> Result<Change, DataDrivenError> {
     }
 }
 
-/// `name=yes`, `name=no`, or nothing.
+/// Parses an optional `name=yes` or `name=no`.
 fn yes(case: &mut TestCase, name: &str) -> Result<Option<bool>, DataDrivenError> {
     match case.try_take_arg::<String>(name)?.as_deref() {
         None => Ok(None),

@@ -1,5 +1,6 @@
-//! Random schedules: a network that loses, duplicates and reorders, partitions in both directions or one, crashes that lose
-//! what was not synced, pauses, clock jumps, snapshots and compaction; then everything is healed, and the cluster must elect, commit and agree.
+//! Random schedules: message loss, duplication and reordering, one-way and two-way partitions, crashes that lose
+//! unsynced data, pauses, clock jumps, snapshots and compaction. Then all faults heal, and the cluster must elect a
+//! leader, commit and converge.
 //!
 //! A schedule is a function of its seed. By default 10,000 are run; `LABRYS_RAFT_SCHEDULES` says how many instead.
 
@@ -13,15 +14,15 @@ use crate::disk::Loss;
 use crate::operators::adapt_to_operators;
 use crate::oracle::{Counts, Property, Violation, violated};
 
-/// How many steps the stormy part has.
+/// Number of steps before healing.
 const STEPS: usize = 1500;
-/// After healing, everything must be well within this many election timeouts.
-const PATIENCE_ELECTION_TIMEOUTS: u64 = 40;
+/// The cluster must recover within this many election timeouts after healing.
+const RECOVERY_ELECTION_TIMEOUTS: u64 = 40;
 
-/// Without time passing, whatever there is to say must be said within this many round trips.
-const MOST_ROUND_TRIPS: usize = 5000;
+/// Without time passing, the cluster must be quiescent within this many round trips.
+const MAX_ROUND_TRIPS: usize = 5000;
 
-/// What a schedule is made of.
+/// A step of a schedule.
 #[derive(Clone, Copy, Debug)]
 pub enum Action {
     Deliver,
@@ -30,7 +31,7 @@ pub enum Action {
     Apply,
     Propose,
     Read,
-    ReadAsleep,
+    ReadWhilePaused,
     Change,
     Transfer,
     Cut,
@@ -43,22 +44,22 @@ pub enum Action {
     TakeSnapshot,
 }
 
-/// The cluster, and who watches it.
+/// Options for the cluster and the oracle.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     pub defects: Defects,
-    /// See [`crate::oracle::Oracle::watches_disk`].
+    /// See [`crate::oracle::Oracle::checks_disk`].
     pub ignores_disk: bool,
-    /// What the disk of node 1 loses of what it says is durable.
+    /// Makes node 1's disk lie about this data.
     pub first_disk_loses: Option<Loss>,
-    /// Much is proposed, many snapshots are taken, nothing of what they contain is kept, and followers fall behind.
+    /// Stresses compaction: many proposals and snapshots, no retained entries, and lagging followers.
     pub compacts: bool,
     /// Keep a trace.
     pub traces: bool,
 }
 
-/// A correct cluster under a full watch.
-pub const WATCHED: Setting = Setting {
+/// A correct cluster with all checks enabled.
+pub const CHECKED: Setting = Setting {
     defects: Defects::NONE,
     ignores_disk: false,
     first_disk_loses: None,
@@ -79,7 +80,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// Cluster and weather of a seed.
+    /// Derives the cluster and its fault rates from `seed`.
     pub fn new(seed: u64, setting: Setting) -> Simulation {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let count = *[1, 2, 3, 3, 3, 4, 5, 5].choose(&mut rng).expect("not empty");
@@ -98,13 +99,13 @@ impl Simulation {
         });
         let mut cluster = Cluster::new(configs);
         let count = count + spare;
-        cluster.oracle.watches_disk = !setting.ignores_disk;
+        cluster.oracle.checks_disk = !setting.ignores_disk;
         cluster.oracle.trusts_assertions = setting.defects.is_empty();
         cluster.trace = setting.traces.then(Vec::new);
         cluster.servers[0].disk.loses = setting.first_disk_loses;
-        for place in 0..cluster.servers.len() {
-            cluster.servers[place].clock_ms = rng.random_range(0..1000);
-            cluster.start(place, LogIndex(0)).expect("an empty disk is recoverable");
+        for position in 0..cluster.servers.len() {
+            cluster.servers[position].clock_ms = rng.random_range(0..1000);
+            cluster.start(position, LogIndex(0)).expect("an empty disk is recoverable");
         }
         Simulation {
             cut: vec![vec![false; count as usize]; count as usize],
@@ -117,7 +118,7 @@ impl Simulation {
         }
     }
 
-    /// The whole schedule: the storm, then the calm.
+    /// Runs the random steps, then heals the cluster.
     pub fn run(&mut self) -> Result<(), Violation> {
         for _ in 0..STEPS {
             let (action, _) =
@@ -125,7 +126,7 @@ impl Simulation {
             self.act(action)?;
         }
         self.heal()?;
-        let statuses = (0..self.cluster.servers.len()).filter_map(|place| self.cluster.status(place));
+        let statuses = (0..self.cluster.servers.len()).filter_map(|position| self.cluster.status(position));
         let terms = statuses.map(|status| status.term.0 as usize).max().unwrap_or(0);
         self.cluster.oracle.counts.insert("terms", terms);
         Ok(())
@@ -135,21 +136,21 @@ impl Simulation {
         match action {
             Action::Deliver => self.deliver(),
             Action::Tick => self.tick(),
-            Action::Sync => self.on_random_server(|simulation, place| {
+            Action::Sync => self.on_random_server(|simulation, position| {
                 let count = simulation.rng.random_range(1..=4);
                 let jobs = simulation.rng.random_range(0..=2);
-                simulation.cluster.sync(place, count)?;
-                simulation.cluster.work(place, jobs)
+                simulation.cluster.sync(position, count)?;
+                simulation.cluster.work(position, jobs)
             }),
-            Action::Apply => self.on_random_server(|simulation, place| {
+            Action::Apply => self.on_random_server(|simulation, position| {
                 let count = simulation.rng.random_range(1..=8);
-                simulation.cluster.apply(place, count)
+                simulation.cluster.apply(position, count)
             }),
-            Action::Propose => {
-                self.on_client_server(|simulation, place| simulation.cluster.propose(place, None).map(drop))
-            }
+            Action::Propose => self.on_client_server(|simulation, position| {
+                simulation.cluster.propose(position, None).map(drop)
+            }),
             Action::Read => self.on_client_server(Simulation::read),
-            Action::ReadAsleep => self.read_asleep(),
+            Action::ReadWhilePaused => self.read_while_paused(),
             Action::Change => self.change(),
             Action::Transfer => self.transfer(),
             Action::Cut => {
@@ -163,19 +164,19 @@ impl Simulation {
             }
             Action::Crash => self.crash(),
             Action::Start => self.start_one(),
-            Action::Pause => self.on_random_server(|simulation, place| {
-                simulation.cluster.servers[place].paused = true;
-                simulation.cluster.note(|| format!("-- node {} is paused", place + 1));
+            Action::Pause => self.on_random_server(|simulation, position| {
+                simulation.cluster.servers[position].paused = true;
+                simulation.cluster.note(|| format!("-- node {} is paused", position + 1));
                 Ok(())
             }),
             Action::Resume => self.resume_one(),
-            Action::JumpClock => self.on_random_server(|simulation, place| {
+            Action::JumpClock => self.on_random_server(|simulation, position| {
                 let by_ms = simulation.rng.random_range(1..400);
-                simulation.cluster.note(|| format!("-- clock of node {} jumps by {by_ms}", place + 1));
-                simulation.cluster.tick(place, by_ms)
+                simulation.cluster.note(|| format!("-- clock of node {} jumps by {by_ms}", position + 1));
+                simulation.cluster.tick(position, by_ms)
             }),
-            Action::TakeSnapshot => self.on_random_server(|simulation, place| {
-                if simulation.cluster.take_snapshot(place).is_some() {
+            Action::TakeSnapshot => self.on_random_server(|simulation, position| {
+                if simulation.cluster.take_snapshot(position).is_some() {
                     simulation.cluster.oracle.count("snapshots taken");
                 }
                 Ok(())
@@ -187,33 +188,34 @@ impl Simulation {
         &mut self,
         action: impl FnOnce(&mut Simulation, usize) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
-        let place = self.any_server(|server| server.node.is_some() && !server.paused);
-        place.map_or(Ok(()), |place| action(self, place))
+        let position = self.any_server(|server| server.node.is_some() && !server.paused);
+        position.map_or(Ok(()), |position| action(self, position))
     }
 
-    /// The place of a random one of the servers for which this holds.
+    /// Returns the position of a random server that satisfies `is_wanted`.
     pub fn any_server(&mut self, is_wanted: impl Fn(&Server) -> bool) -> Option<usize> {
         let servers = &self.cluster.servers;
-        let places: Vec<usize> = (0..servers.len()).filter(|place| is_wanted(&servers[*place])).collect();
-        places.choose(&mut self.rng).copied()
+        let positions: Vec<usize> =
+            (0..servers.len()).filter(|position| is_wanted(&servers[*position])).collect();
+        positions.choose(&mut self.rng).copied()
     }
 
-    /// Clients mostly know a leader, not always the newest.
+    /// Runs `action` on a server that a client would pick: usually a leader, not always the newest.
     pub fn on_client_server(
         &mut self,
         action: impl FnOnce(&mut Simulation, usize) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let running = self.cluster.running();
-        let leads = |place: &usize| {
-            self.cluster.status(*place).is_some_and(|status| status.role == labrys_raft::Role::Leader)
+        let leads = |position: &usize| {
+            self.cluster.status(*position).is_some_and(|status| status.role == labrys_raft::Role::Leader)
         };
         let leaders: Vec<usize> = running.iter().copied().filter(leads).collect();
         let from = if leaders.is_empty() || self.rng.random_bool(0.05) { running } else { leaders };
-        let place = from.choose(&mut self.rng).copied();
-        place.map_or(Ok(()), |place| action(self, place))
+        let position = from.choose(&mut self.rng).copied();
+        position.map_or(Ok(()), |position| action(self, position))
     }
 
-    /// One to three messages arrive, some of them as one step of their receiver.
+    /// Delivers up to three messages. Consecutive ones for the same recipient form one step.
     fn deliver(&mut self) -> Result<(), Violation> {
         let mut together = Vec::new();
         let mut receiver = None;
@@ -221,18 +223,18 @@ impl Simulation {
             let Some(message) = self.take_message() else { break };
             if receiver.is_some_and(|to| to != message.to) {
                 let inputs = std::mem::take(&mut together);
-                self.cluster.step(receiver.map_or(0, Cluster::place), inputs)?;
+                self.cluster.step(receiver.map_or(0, Cluster::position), inputs)?;
             }
             receiver = Some(message.to);
             together.push(Input::Receive(message));
         }
         match receiver {
-            Some(to) if !together.is_empty() => self.cluster.step(Cluster::place(to), together),
+            Some(to) if !together.is_empty() => self.cluster.step(Cluster::position(to), together),
             _ => Ok(()),
         }
     }
 
-    /// Takes a message off the network, unless it is lost now.
+    /// Takes a message off the network. Returns `None` if there is none or it is lost.
     fn take_message(&mut self) -> Option<labrys_raft::Message> {
         if self.cluster.network.is_empty() {
             return None;
@@ -244,7 +246,7 @@ impl Simulation {
         } else {
             self.cluster.network.remove(position)
         };
-        let (from, to) = (Cluster::place(message.from), Cluster::place(message.to));
+        let (from, to) = (Cluster::position(message.from), Cluster::position(message.to));
         let is_lost = self.cut[from][to] || self.rng.random_bool(self.loss);
         if is_lost {
             self.cluster.oracle.count("messages lost");
@@ -254,10 +256,10 @@ impl Simulation {
 
     fn tick(&mut self) -> Result<(), Violation> {
         let by_ms = self.rng.random_range(1..20);
-        for place in 0..self.cluster.servers.len() {
+        for position in 0..self.cluster.servers.len() {
             // Clocks run at slightly different rates.
             let drift_ms = u64::from(self.rng.random_bool(0.1));
-            self.cluster.tick(place, by_ms + drift_ms)?;
+            self.cluster.tick(position, by_ms + drift_ms)?;
         }
         Ok(())
     }
@@ -281,66 +283,67 @@ impl Simulation {
     }
 
     fn crash(&mut self) -> Result<(), Violation> {
-        let Some(place) = self.any_server(|server| server.node.is_some()) else { return Ok(()) };
+        let Some(position) = self.any_server(|server| server.node.is_some()) else { return Ok(()) };
         self.cluster.oracle.count("crashes");
-        self.cluster.stop(place);
-        self.cluster.servers[place].disk.crash(&mut self.rng);
-        self.cluster.note(|| format!("-- node {} crashes", place + 1));
-        if self.rng.random_bool(0.5) { self.start(place) } else { Ok(()) }
+        self.cluster.stop(position);
+        self.cluster.servers[position].disk.crash(&mut self.rng);
+        self.cluster.note(|| format!("-- node {} crashes", position + 1));
+        if self.rng.random_bool(0.5) { self.start(position) } else { Ok(()) }
     }
 
     fn start_one(&mut self) -> Result<(), Violation> {
         let down = self.any_server(|server| server.node.is_none());
-        down.map_or(Ok(()), |place| self.start(place))
+        down.map_or(Ok(()), |position| self.start(position))
     }
 
-    /// Starts a server. Its state machine has either to be filled again or kept a part of what it had applied.
-    fn start(&mut self, place: usize) -> Result<(), Violation> {
-        let server = &self.cluster.servers[place];
+    /// Starts a server, whose state machine may have kept some of its applied entries.
+    fn start(&mut self, position: usize) -> Result<(), Violation> {
+        let server = &self.cluster.servers[position];
         let (least, most) = server.disk.applicable(&server.machine);
         let applied =
             if self.rng.random_bool(0.5) { least.0 } else { self.rng.random_range(least.0..=most.0) };
-        self.cluster.note(|| format!("-- node {} starts", place + 1));
-        self.cluster.start(place, LogIndex(applied))
+        self.cluster.note(|| format!("-- node {} starts", position + 1));
+        self.cluster.start(position, LogIndex(applied))
     }
 
     fn resume_one(&mut self) -> Result<(), Violation> {
-        let Some(place) = self.any_server(|server| server.paused) else { return Ok(()) };
-        self.cluster.servers[place].paused = false;
-        self.cluster.note(|| format!("-- node {} resumes", place + 1));
-        self.cluster.tick(place, 0)
+        let Some(position) = self.any_server(|server| server.paused) else { return Ok(()) };
+        self.cluster.servers[position].paused = false;
+        self.cluster.note(|| format!("-- node {} resumes", position + 1));
+        self.cluster.tick(position, 0)
     }
 
-    /// Everything is repaired: the cluster must elect, commit something new everywhere, and end every operation.
+    /// Heals all faults. The cluster must then elect a leader, commit a new entry everywhere, and complete every
+    /// operation.
     fn heal(&mut self) -> Result<(), Violation> {
         self.cluster.note(|| "-- everything is healed".to_owned());
         self.cut.iter_mut().for_each(|row| row.fill(false));
-        for place in 0..self.cluster.servers.len() {
-            self.cluster.servers[place].paused = false;
-            if self.cluster.servers[place].node.is_none() {
-                self.start(place)?;
+        for position in 0..self.cluster.servers.len() {
+            self.cluster.servers[position].paused = false;
+            if self.cluster.servers[position].node.is_none() {
+                self.start(position)?;
             }
         }
         let mut proposed = None;
-        let rounds = PATIENCE_ELECTION_TIMEOUTS * self.cluster.servers[0].config.election_timeout_ms / 5;
+        let rounds = RECOVERY_ELECTION_TIMEOUTS * self.cluster.servers[0].config.election_timeout_ms / 5;
         for _ in 0..rounds {
-            for place in 0..self.cluster.servers.len() {
-                self.cluster.tick(place, 5)?;
+            for position in 0..self.cluster.servers.len() {
+                self.cluster.tick(position, 5)?;
             }
             self.settle()?;
             proposed = match (self.cluster.leader(), proposed) {
                 (Some(leader), None) => Some(self.cluster.propose(leader, None)?),
-                // The leader lost its office with the proposal: another one takes its place.
+                // The proposal was lost with its leader, so propose again.
                 (_, Some(token)) if !self.is_open_or_acknowledged(token) => None,
                 (_, other) => other,
             };
             let has_ended = self.cluster.oracle.open_operations().next().is_none();
             if has_ended && proposed.is_some_and(|token| self.is_everywhere(token)) {
-                return self.check_the_end();
+                return self.check_final_state();
             }
         }
         if proposed.is_some_and(|token| self.is_everywhere(token)) {
-            return self.check_the_end();
+            return self.check_final_state();
         }
         violated(
             Property::Liveness,
@@ -348,16 +351,16 @@ impl Simulation {
         )
     }
 
-    /// Delivers, syncs and applies until nothing moves.
+    /// Delivers, syncs and applies until the cluster is quiescent.
     fn settle(&mut self) -> Result<(), Violation> {
-        for _ in 0..MOST_ROUND_TRIPS {
+        for _ in 0..MAX_ROUND_TRIPS {
             let mut moved = false;
-            for place in 0..self.cluster.servers.len() {
-                let server = &self.cluster.servers[place];
+            for position in 0..self.cluster.servers.len() {
+                let server = &self.cluster.servers[position];
                 moved |= server.disk.unsynced() + server.disk.jobs() + server.to_apply.len() > 0;
-                self.cluster.sync(place, usize::MAX)?;
-                self.cluster.work(place, usize::MAX)?;
-                self.cluster.apply(place, usize::MAX)?;
+                self.cluster.sync(position, usize::MAX)?;
+                self.cluster.work(position, usize::MAX)?;
+                self.cluster.apply(position, usize::MAX)?;
             }
             for message in std::mem::take(&mut self.cluster.network) {
                 moved = true;
@@ -380,10 +383,10 @@ impl Simulation {
 
     fn is_everywhere(&self, token: labrys_raft::Token) -> bool {
         let Some(index) = self.cluster.oracle.acknowledged.get(&token) else { return false };
-        self.present_members().all(|place| self.cluster.servers[place].machine.len() as u64 >= index.0)
+        self.current_members().all(|position| self.cluster.servers[position].machine.len() as u64 >= index.0)
     }
 
-    fn check_the_end(&self) -> Result<(), Violation> {
+    fn check_final_state(&self) -> Result<(), Violation> {
         let oracle = &self.cluster.oracle;
         if let Some(token) = oracle.open_operations().next() {
             return violated(
@@ -391,19 +394,20 @@ impl Simulation {
                 format!("{token} never ends, though nothing crashed since"),
             );
         }
-        let members: Vec<usize> = self.present_members().collect();
+        let members: Vec<usize> = self.current_members().collect();
         let servers = self.cluster.servers.iter().enumerate();
-        let machines = servers.map(|(place, server)| (server.machine.as_slice(), members.contains(&place)));
+        let machines =
+            servers.map(|(position, server)| (server.machine.as_slice(), members.contains(&position)));
         oracle.check_machines(machines)
     }
 
     fn summary(&self) -> Vec<String> {
-        let statuses = (0..self.cluster.servers.len()).filter_map(|place| self.cluster.status(place));
+        let statuses = (0..self.cluster.servers.len()).filter_map(|position| self.cluster.status(position));
         statuses.map(|status| crate::render::status(&status)).collect()
     }
 }
 
-/// Timeouts, windows and switches, drawn again for each schedule.
+/// Returns random limits and feature switches.
 fn random_config(rng: &mut ChaCha8Rng, count: u64) -> Config {
     Config {
         max_batch_entries: rng.random_range(1..=4),
@@ -418,7 +422,7 @@ fn random_config(rng: &mut ChaCha8Rng, count: u64) -> Config {
     }
 }
 
-/// How often each thing happens; half of the kinds of faults are left out, so that schedules differ in kind.
+/// Returns random action weights. Each kind of fault is omitted with probability 1/2 (swarm testing).
 fn random_weights(rng: &mut ChaCha8Rng) -> Vec<(Action, u32)> {
     let mut weights = vec![
         (Action::Deliver, 300),
@@ -435,21 +439,20 @@ fn random_weights(rng: &mut ChaCha8Rng) -> Vec<(Action, u32)> {
     };
     add_faults(&[(Action::Cut, 5), (Action::Reconnect, 5)]);
     add_faults(&[(Action::Crash, 5), (Action::Start, 10)]);
-    add_faults(&[(Action::Pause, 4), (Action::Resume, 8), (Action::ReadAsleep, 8)]);
+    add_faults(&[(Action::Pause, 4), (Action::Resume, 8), (Action::ReadWhilePaused, 8)]);
     add_faults(&[(Action::Change, 12), (Action::Transfer, 3)]);
     add_faults(&[(Action::JumpClock, 6), (Action::JumpClock, 6)]);
     add_faults(&[(Action::TakeSnapshot, 10), (Action::TakeSnapshot, 40)]);
     weights
 }
 
-/// Runs the schedule of `seed`.
 pub fn run(seed: u64, setting: Setting) -> Result<Counts, Violation> {
     let mut simulation = Simulation::new(seed, setting);
     simulation.run()?;
     Ok(simulation.cluster.oracle.counts)
 }
 
-/// The last lines of the trace of a schedule that fails, for the message of the test.
+/// Reruns a failing schedule and returns the end of its trace.
 pub fn explain(seed: u64, setting: Setting) -> String {
     let mut simulation = Simulation::new(seed, Setting { traces: true, ..setting });
     let violation = simulation.run().err();

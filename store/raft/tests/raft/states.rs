@@ -1,4 +1,4 @@
-//! The states of a node can be told apart: what an exhaustive exploration of a cluster needs.
+//! Fingerprints distinguish exactly the states that exhaustive exploration must distinguish.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hasher};
@@ -9,7 +9,6 @@ use labrys_raft::{
 
 use crate::cluster::config;
 
-/// A number for the state of a node.
 pub fn fingerprint(node: &Node) -> u64 {
     let mut hasher = DefaultHasher::new();
     node.fingerprint(&mut hasher);
@@ -18,14 +17,14 @@ pub fn fingerprint(node: &Node) -> u64 {
 
 fn new(now_ms: u64) -> Node {
     let config = Config { lease_reads: true, ..config(1, 3) };
-    Node::new(config, Recovered::default(), now_ms).expect("a good configuration")
+    Node::new(config, Recovered::default(), now_ms).expect("a valid configuration")
 }
 
 fn receive(from: u64, term: u64, body: MessageBody) -> Input {
     Input::Receive(Message { from: NodeId(from), to: NodeId(1), term: Term(term), body })
 }
 
-/// From the start to a leader with an entry, a read under its lease, and a transfer under way.
+/// Returns inputs that take a new node through an election, a commit, a read and a transfer.
 fn inputs(start_ms: u64) -> Vec<Input> {
     let tick = |ms| Input::Tick { now_ms: start_ms + ms };
     vec![
@@ -58,7 +57,7 @@ fn every_input_that_changes_something_changes_the_fingerprint() {
 }
 
 #[test]
-fn the_same_history_at_another_time_of_the_clock_is_the_same_state() {
+fn fingerprint_is_independent_of_the_clock_origin() {
     let (mut early, mut late) = (new(0), new(1_000_000));
     for (at_first, later) in inputs(0).into_iter().zip(inputs(1_000_000)) {
         early.step(at_first, &mut Vec::new());
@@ -68,11 +67,11 @@ fn the_same_history_at_another_time_of_the_clock_is_the_same_state() {
 }
 
 #[test]
-fn what_was_long_ago_is_the_same_state_however_long() {
+fn fingerprint_caps_ages_at_the_horizon() {
     let of_silence = |ms: u64| {
         let mut node = new(0);
         inputs(0).into_iter().take(9).for_each(|input| node.step(input, &mut Vec::new()));
-        // A leader that nobody answers steps down; its deadline passes, and it campaigns in vain.
+        // Without replies, the leader steps down.
         node.step(Input::Tick { now_ms: 200 + ms }, &mut Vec::new());
         (node.status().role, fingerprint(&node))
     };

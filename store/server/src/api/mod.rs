@@ -1,11 +1,11 @@
-//! The gRPC interface of a node: one service ([`node_server::Node`]), whose messages are this crate's own types in postcard, as in
+//! The gRPC service of a node ([`node_server::Node`]). Its messages are this crate's types, encoded with postcard like
 //! the log.
 //!
-//! - `ask`: everything that a client wants of the cluster. Each reply says what became of it; a gRPC status other than OK says
-//!   that something between client and node went wrong, and nothing about the operation (but for `UNAUTHENTICATED`);
-//! - `watch`: what changes from a revision on, as this node applies it: in order, each change once, all of a revision together;
-//! - `deliver`: Raft's messages between nodes, which may be lost, duplicated and reordered;
-//! - `status`, `take_snapshot`, `failpoints`: for the operator of this one node.
+//! - `ask`: client requests. The reply carries the outcome. A gRPC error other than `UNAUTHENTICATED` leaves the
+//!   outcome unknown.
+//! - `watch`: the changes from a given revision on, in order, exactly once and grouped by revision.
+//! - `deliver`: Raft messages between nodes, which may be lost, duplicated or reordered.
+//! - `status`, `take_snapshot`, `failpoints`: administration of this node.
 
 pub mod limits;
 
@@ -28,19 +28,19 @@ mod generated {
 
 pub use generated::{node_client, node_server};
 
-/// Where a message says nothing.
+/// An empty message.
 pub type Nothing = ();
 
-/// What a client wants, and how long it waits.
+/// A client request with its timeout.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TimedRequest {
-    /// What it wants.
+    /// The request.
     pub request: ClientRequest,
-    /// A node to which the request comes later than this after its arrival does not propose it any more.
+    /// The node does not propose the request if it has been queued for longer than this.
     pub timeout_ms: u64,
 }
 
-/// Which changes are wanted.
+/// A request to watch a key range.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WatchRequest {
     /// The first revision; `None`: the next one.
@@ -49,66 +49,66 @@ pub struct WatchRequest {
     pub range: RangeQuery,
 }
 
-/// What a watch tells.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// A message of a watch stream.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum WatchReply {
-    /// What has changed; perhaps nothing of interest.
+    /// A batch of changes, possibly empty.
     Changes(ChangeBatch),
-    /// The end: what comes next is compacted, also because this watcher was too slow. `first` can be watched.
+    /// The next revision is compacted, which ends the watch. `first` is the oldest revision that can be watched.
     Compacted { first: Revision },
 }
 
-/// What a node says about itself.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// The status of a node.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub node: u64,
     pub role: Role,
     pub term: u64,
-    /// The leader of that term, as far as it knows.
+    /// The leader of `term`, if known.
     pub leader: Option<u64>,
     pub leader_address: Option<String>,
-    /// The first entry of its log in memory, which followers can be sent without a snapshot.
+    /// The first entry of the in-memory log. Followers that need earlier ones are sent a snapshot.
     pub first_index: u64,
     pub last_index: u64,
-    /// Last index that it knows to be committed.
+    /// The last index known to be committed.
     pub commit_index: u64,
     pub applied_index: u64,
-    /// The last entry in its newest snapshot; 0: there is none.
+    /// The last index in the newest snapshot, or 0 if there is none.
     pub snapshot_index: u64,
-    /// The digest of everything applied; equal on all nodes at one `applied_index`, or they have diverged.
+    /// Digest of everything applied. Nodes with the same `applied_index` and different digests have diverged.
     pub digest: u64,
-    /// Digest at the index asked for; `None` if it was not asked for, is not applied yet, or is too long ago.
+    /// Digest at the requested index; `None` if none was requested, or the index is not applied yet or too old.
     pub digest_at_index: Option<u64>,
     pub uptime_ms: u64,
-    /// The latest changes of the leader, as this node saw them, oldest first.
+    /// Recent leader changes seen by this node, oldest first.
     pub leader_changes: Vec<LeaderChange>,
     pub key_count: u64,
-    /// The configuration that is in effect, whether or not it is committed.
+    /// The active configuration, committed or not.
     pub membership: Membership,
-    /// Where in the log that is; 0: the cluster began with it.
+    /// Log index of `membership`; 0 for the initial configuration.
     pub membership_index: u64,
 }
 
-/// A node learned of a leader, or that there is none.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// A change of the term or leader, as seen by one node.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderChange {
     pub term: u64,
     pub leader: Option<u64>,
 }
 
-/// A snapshot of everything that a node had applied is durable.
+/// The reply to `take_snapshot`, sent once the snapshot is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotTaken {
-    /// The last entry that it contains.
+    /// The last index in the snapshot.
     pub index: u64,
-    /// The size of the log's files, in bytes. Smaller than before, if what the snapshot replaces was to be removed.
+    /// Total size of the log segments after any requested cleanup.
     pub log_bytes: u64,
 }
 
-/// Messages in postcard.
+/// A tonic codec for postcard.
 #[derive(Clone, Debug)]
 pub struct Postcard<T, U>(PhantomData<(T, U)>);
 
@@ -154,11 +154,11 @@ impl<T, U: DeserializeOwned> Decoder for Postcard<T, U> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        // A message is in one piece.
+        // tonic provides each message as one contiguous chunk.
         let length = buffer.remaining();
         let decoded = postcard::from_bytes(buffer.chunk());
         buffer.advance(length);
-        let refused = |error| Status::invalid_argument(format!("not a message of this version: {error}"));
+        let refused = |error| Status::invalid_argument(format!("cannot decode the message: {error}"));
         decoded.map(Some).map_err(refused)
     }
 }

@@ -1,38 +1,37 @@
-//! What is known when something went wrong.
+//! Client errors, and what each implies about the outcome.
 //!
-//! *Definite* means: this attempt has not taken effect and never will. *Indefinite* means: it may have, it may yet, or
-//! never. A wrong "definite" makes a correct store look broken; a wrong "indefinite" only costs the checker time, so
-//! whatever is not known to be definite is indefinite.
+//! A *definite* error means that the attempt has not taken effect and never will. After an *indefinite* one it may
+//! have, or may yet. A wrong "definite" makes a correct store look broken, while a wrong "indefinite" only costs
+//! checker time, so errors are indefinite unless proven otherwise.
 //!
-//! An *operation* has several attempts. It is definite only if every attempt was: a refusal of the second says nothing
-//! about the first, which may still be on its way. The exception is a *success*: attempts of a write share their session and
-//! sequence, so the outcome that any of them brings back is the outcome of the operation. Reads change nothing, so a read
-//! that failed is always definite.
+//! An *operation* may have several attempts. It fails definitely only if every attempt did, because an earlier attempt
+//! may still be in flight. Any success is final: the attempts of a write share a session and sequence number, and so
+//! one outcome. Reads change nothing, so their failures are always definite.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Declares the errors once: variant, name, whether it is definite, and why.
+/// Declares each error with its variant, name, definiteness, and the reason for that.
 macro_rules! table {
     ($($variant:ident $name:literal $definite:literal $why:literal)*) => {
-        /// What went wrong with an attempt.
+        /// The error of one attempt.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum AttemptError {
             $(#[doc = $why] $variant,)*
         }
 
         impl AttemptError {
-            /// All of them.
+            /// All errors.
             pub const ALL: &'static [AttemptError] = &[$(AttemptError::$variant,)*];
 
-            /// Its name, fixed: tools may rely on it.
+            /// Returns the stable name, on which tools may rely.
             pub fn name(self) -> &'static str {
                 match self { $(AttemptError::$variant => $name,)* }
             }
 
-            /// Whether the attempt is known to have had no effect, now and for ever.
+            /// Returns whether the attempt is guaranteed never to take effect.
             pub fn is_definite(self) -> bool {
                 match self { $(AttemptError::$variant => $definite,)* }
             }
@@ -43,26 +42,26 @@ macro_rules! table {
 table! {
     NotLeader "not-leader" true "a node refuses before it appends anything"
     Overloaded "overloaded" true "the node refuses before it appends anything"
-    Superseded "superseded" true "another entry is committed at its place, so its own never can be"
+    Superseded "superseded" true "another entry is committed at its index"
     LeadershipLost "leadership-lost" false "its entry may be committed by the next leader"
-    DeadlineExpired "deadline-expired" true "the node looks at the deadline before it appends anything"
+    DeadlineExpired "deadline-expired" true "the node checks the deadline before it appends anything"
     SessionExpired "session-expired" true "the state machine refuses an established write of a session it does not know"
-    SequencePassed "sequence-passed" true "the state machine refuses what comes after a later write of the session"
+    SequencePassed "sequence-passed" true "the state machine refuses a write older than the session's latest"
     ShuttingDown "shutting-down" true "the node refuses before it appends anything"
     ShutDownWhileWaiting "shut-down-while-waiting" false "its entry is in the node's log"
     TooLarge "too-large" true "the node refuses before it appends anything"
-    Malformed "malformed" true "neither the node nor the state machine can tell what it should do"
+    Malformed "malformed" true "an invalid request is never executed"
     Transferring "transferring" true "the node refuses before it appends anything"
-    NotYet "not-yet" true "the node refuses a change of the members before it appends anything; later it may not"
-    LeaseOver "lease-over" true "only reads have a lease, and this one was not answered"
+    NotYet "not-yet" true "the node refuses a membership change before it appends anything; a retry may succeed"
+    LeaseOver "lease-over" true "the lease expired, which affects only reads"
     UnknownRefusal "unknown-refusal" false "a refusal that says nothing about the operation"
-    CannotConnect "cannot-connect" true "no request leaves before there is a connection"
+    CannotConnect "cannot-connect" true "nothing is sent without a connection"
     ConnectionLost "connection-lost" false "the request may have arrived"
-    Timeout "timeout" false "the request may be on its way"
-    Unauthenticated "unauthenticated" true "the node looks at the token before it looks at the request"
+    Timeout "timeout" false "the request may be in flight"
+    Unauthenticated "unauthenticated" true "the node checks the token before it reads the request"
     Status "status" false "a gRPC error says nothing about the operation"
-    ForeignReply "foreign-reply" false "the reply makes no sense for this request"
-    NotSent "not-sent" true "the time was over before anything was sent"
+    MismatchedReply "foreign-reply" false "the reply does not match the request"
+    NotSent "not-sent" true "the deadline passed before anything was sent"
 }
 
 impl fmt::Display for AttemptError {
@@ -71,12 +70,12 @@ impl fmt::Display for AttemptError {
     }
 }
 
-/// How an operation failed.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// The failure of an operation.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{error}: {detail} ({}, {attempts} attempts)", if *definite { "did not happen" } else { "may have happened" })]
 pub struct ClientError {
-    /// True: the operation has not taken effect and never will. False: nobody knows.
+    /// True if the operation will never take effect; false if its outcome is unknown.
     pub definite: bool,
     pub error: AttemptError,
     pub detail: String,

@@ -1,17 +1,17 @@
 //! The client library.
 //!
-//! - [`errors`]: what can go wrong with an attempt, and what is known then;
-//! - [`logic`]: which node to ask, when to try again, what to tell the caller: a state machine without I/O;
-//! - [`transport`]: that state machine on tonic;
-//! - [`watch`]: watching keys;
-//! - [`status`]: looking at one node, and what its operator asks of it.
+//! - [`errors`]: attempt errors and their definiteness
+//! - [`logic`]: routing, retries and outcomes, as a state machine without I/O
+//! - [`transport`]: drives that state machine over tonic
+//! - [`watch`]: resumable watches
+//! - [`status`]: administration of a single node
 
 pub mod errors;
 pub mod logic;
 pub mod status;
-#[allow(clippy::disallowed_methods)] // It owns a clock.
+#[allow(clippy::disallowed_methods)] // Reads the real clock.
 pub mod transport;
-#[allow(clippy::disallowed_methods)] // It owns a clock.
+#[allow(clippy::disallowed_methods)] // Reads the real clock.
 pub mod watch;
 
 pub use crate::api::NodeStatus;

@@ -1,4 +1,4 @@
-//! Asking one node, whatever its role: how it is, for a snapshot, and about its failpoints.
+//! Administration of a single node: status, snapshots and failpoints.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use crate::api::{NodeStatus, SnapshotTaken};
 use crate::security::Security;
 use crate::server::failpoints::{FailpointCommand, PointStatus};
 
-/// The node has not answered.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// A request to a node failed.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Debug, Error)]
 #[error("no answer from {address}: {detail}")]
 pub struct StatusError {
@@ -21,7 +21,7 @@ pub struct StatusError {
     pub detail: String,
 }
 
-/// Asks one node, over a connection that is kept while it works.
+/// A client for one node. It reuses its connection until a request fails.
 pub struct StatusClient {
     address: String,
     remote: Remote,
@@ -29,25 +29,25 @@ pub struct StatusClient {
 }
 
 impl StatusClient {
-    /// For the node at `address` (`host:port`). Nothing is connected yet.
+    /// Creates a client for `address` (`host:port`). It connects on first use.
     pub fn new(address: &str) -> Result<StatusClient, AddressError> {
         StatusClient::with_security(address, &Security::default())
     }
 
-    /// The same, with TLS and the token.
+    /// Like [`StatusClient::new`], with credentials.
     pub fn with_security(address: &str, security: &Security) -> Result<StatusClient, AddressError> {
         let remote = Remote::new(address, security)?;
         Ok(StatusClient { address: address.to_owned(), remote, connection: None })
     }
 
-    /// The same, over connections from this address of the machine instead of one that the system chooses.
+    /// Binds outgoing connections to the local address `local`.
     #[must_use]
     pub fn from_address(self, local: IpAddr) -> StatusClient {
         let remote = self.remote.map(|endpoint| endpoint.local_address(Some(local)));
         StatusClient { address: self.address, remote, connection: None }
     }
 
-    /// What the node says, within `timeout`; with the digest at an index, if one is given.
+    /// Returns the node's status, including the digest at `digest_at_index` if that is given.
     pub async fn status(
         &mut self,
         digest_at_index: Option<u64>,
@@ -58,8 +58,8 @@ impl StatusClient {
         self.ended(reply)
     }
 
-    /// Has it take a snapshot of what it has applied, and remove what that replaces of its log if `shrinks_log`. Ends when that is
-    /// done. After an error, it may go on with it.
+    /// Takes a snapshot and waits for it. With `shrinks_log`, also deletes the log segments that it covers. The node
+    /// may still finish after an error.
     pub async fn take_snapshot(
         &mut self,
         shrinks_log: bool,
@@ -70,7 +70,8 @@ impl StatusClient {
         self.ended(reply)
     }
 
-    /// Gives it a command for its failpoints, and lists them. An error if it was not started with failpoints.
+    /// Executes a failpoint command and returns the state of all failpoints. Fails unless the node was started with
+    /// `--failpoints`.
     pub async fn failpoints(
         &mut self,
         command: FailpointCommand,

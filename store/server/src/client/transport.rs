@@ -1,8 +1,7 @@
-//! [`ClientLogic`] on tonic: connections, clocks and the translation of failures.
+//! Drives [`ClientLogic`] over tonic: connections, clocks and error translation.
 //!
-//! A connection is opened when the first request for its node is sent, and dropped as soon as the logic abandons it. A
-//! call that is dropped half-way (its future was cancelled) leaves the client usable: the next operation abandons the
-//! connection and goes on with the next sequence number.
+//! A connection is opened by the first request to its node, and dropped when the logic abandons it. Operations are
+//! cancel-safe: after a cancelled one, the next abandons the connection and uses the next sequence number.
 
 use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -23,14 +22,13 @@ use crate::machine::{Found, Operation, Query, Reading, SessionId, Written};
 use crate::security::{Security, Token, hint};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
-/// A node that says nothing is asked so often whether it is there, and has so long to say so: a watch, which has no deadline, must
-/// not wait for ever for a node that was stopped or cannot be reached any more. Also while a connection is idle, for that is what
-/// one seems to be on which a watch waits.
+/// HTTP/2 keepalive. A watch has no deadline, so it needs pings to detect a paused or unreachable node. They are also
+/// sent on idle connections, because a waiting watch looks idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An address that cannot be one.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// An invalid node address.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Debug, Error)]
 #[error("`{address}` is not an address of the form host:port: {detail}")]
 pub struct AddressError {
@@ -38,7 +36,7 @@ pub struct AddressError {
     pub detail: String,
 }
 
-/// One session with the store. Operations come one at a time.
+/// A client session. It runs one operation at a time.
 pub struct StoreClient {
     logic: ClientLogic,
     security: Security,
@@ -50,7 +48,7 @@ pub struct StoreClient {
 /// A connection to a node.
 pub(crate) type Connection = NodeClient<InterceptedService<Channel, Token>>;
 
-/// Where a node is reached, and how.
+/// The endpoint and credentials for a node.
 #[derive(Clone)]
 pub(crate) struct Remote {
     endpoint: Endpoint,
@@ -58,7 +56,7 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    /// The node at `address` (`host:port`). Nothing is connected yet.
+    /// Parses `address` (`host:port`) without connecting.
     pub(crate) fn new(address: &str, security: &Security) -> Result<Remote, AddressError> {
         let bad = |detail: String| AddressError { address: address.to_owned(), detail };
         let has_port = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
@@ -82,7 +80,7 @@ impl Remote {
         Ok(Remote { endpoint, token: security.token() })
     }
 
-    /// These nodes, of which there is one at least.
+    /// Parses a non-empty list of addresses.
     pub(super) fn all(nodes: &[String], security: &Security) -> Result<Vec<Remote>, AddressError> {
         if nodes.is_empty() {
             let detail = "the list of nodes is empty".to_owned();
@@ -91,17 +89,16 @@ impl Remote {
         nodes.iter().map(|node| Remote::new(node, security)).collect()
     }
 
-    /// The same node, reached otherwise.
+    /// Adjusts the endpoint's settings.
     pub(crate) fn map(self, change: impl FnOnce(Endpoint) -> Endpoint) -> Remote {
         Remote { endpoint: change(self.endpoint), ..self }
     }
 
-    /// Connects.
     pub(crate) async fn connect(&self) -> Result<Connection, tonic::transport::Error> {
         Ok(self.connection(self.endpoint.connect().await?))
     }
 
-    /// Connects with the first call.
+    /// Returns a connection that is established by its first call.
     pub(super) fn connect_lazily(&self) -> Connection {
         self.connection(self.endpoint.connect_lazy())
     }
@@ -112,15 +109,15 @@ impl Remote {
     }
 }
 
-/// 128 bits that no other client has: from the keys that the standard library draws from the system for its hash maps.
+/// Returns a random session id, derived from the operating system's randomness through `RandomState`.
 fn random_session() -> u128 {
     let half = || u128::from(RandomState::new().build_hasher().finish());
     half() << 64 | half()
 }
 
 impl StoreClient {
-    /// A client of the nodes at `nodes` (`host:port`), whose first choice is number `preferred` (modulo their count).
-    /// Nothing is connected yet.
+    /// Creates a client for `nodes` (`host:port`) that tries `nodes[preferred % nodes.len()]` first. It connects on
+    /// first use.
     pub fn connect(
         nodes: Vec<String>,
         preferred: usize,
@@ -143,7 +140,7 @@ impl StoreClient {
         self.logic.retried_writes()
     }
 
-    /// Carries out any request, to its completion, within `timeout` and one pause.
+    /// Runs a request to completion. Returns within `timeout` plus one backoff.
     pub async fn perform(&mut self, request: Request, timeout: Duration) -> Result<Success, ClientError> {
         let mut actions = Vec::new();
         let now_ms = self.now_ms();
@@ -170,23 +167,23 @@ impl StoreClient {
         }
     }
 
-    /// Reads anything.
+    /// Runs a query.
     pub async fn read(&mut self, query: Query, timeout: Duration) -> Result<Reading, ClientError> {
         match self.perform(Request::Read(query), timeout).await? {
             Success::Read(reading) => Ok(reading),
-            other => unreachable!("the logic lets no {other:?} through for a read"),
+            other => unreachable!("unexpected result of a read: {other:?}"),
         }
     }
 
-    /// Carries out any write.
+    /// Runs a write operation.
     pub async fn write(&mut self, operation: Operation, timeout: Duration) -> Result<Written, ClientError> {
         match self.perform(Request::Write(operation), timeout).await? {
             Success::Written(written) => Ok(written),
-            other => unreachable!("the logic lets no {other:?} through for a write"),
+            other => unreachable!("unexpected result of a write: {other:?}"),
         }
     }
 
-    /// The value of `key`; `None` if it does not exist. Linearizable.
+    /// Returns the value of `key`, or `None` if it does not exist. Linearizable unless the read mode is `Local`.
     pub async fn get(
         &mut self,
         key: impl Into<Bytes>,
@@ -214,18 +211,18 @@ impl StoreClient {
         let late = |_| Reply::failed(AttemptError::Timeout, "no answer in time");
         let mut reply = exchanged.unwrap_or_else(late);
         if let Reply::NotLeader { address, .. } = &mut reply {
-            // A leader at an address that is none is not known.
+            // Ignore a malformed leader hint.
             *address = address.take().filter(|address| Remote::new(address, &self.security).is_ok());
         }
         Event::Answer { request, reply }
     }
 
     async fn exchange(&mut self, attempt: Attempt) -> Reply {
-        // A node that gets a larger message than it takes can only say so by a status, which says nothing about the operation.
+        // The node would reject an oversized message with a gRPC status, which is indefinite.
         if let Err(refused) = check(&attempt.body) {
             return refused;
         }
-        // The logic may have learnt of nodes, whose addresses were checked when they were named.
+        // Leader hints may have added nodes. Their addresses were validated in `attempt`.
         let new_nodes = self.logic.nodes()[self.remotes.len()..].iter();
         self.remotes.extend(new_nodes.filter_map(|node| Remote::new(node, &self.security).ok()));
         self.connections.resize(self.remotes.len(), None);
@@ -241,7 +238,7 @@ impl StoreClient {
     }
 }
 
-/// An error with all its causes, and what to do about it if that is known.
+/// Formats an error with its chain of causes, and with advice if there is any.
 pub(crate) fn chain(error: &dyn Error) -> String {
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
     let text = causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"));
@@ -251,7 +248,7 @@ pub(crate) fn chain(error: &dyn Error) -> String {
     }
 }
 
-/// What a gRPC status says about the attempt.
+/// Translates a gRPC status into an attempt error.
 fn from_status(status: &Status) -> Reply {
     let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
     let error = match status.code() {
@@ -269,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_grpc_status_is_definite_only_if_the_node_has_not_looked_at_the_request() {
+    fn only_unauthenticated_is_a_definite_grpc_status() {
         for code in (0..=16).map(Code::from_i32) {
             let Reply::Failed { error, .. } = from_status(&Status::new(code, "")) else { panic!("{code}") };
             assert_eq!(error.is_definite(), code == Code::Unauthenticated, "{error}");
@@ -277,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_looked_at_before_anything_is_connected() {
+    fn addresses_are_validated_before_connecting() {
         let connect = |nodes| StoreClient::connect(nodes, 0, ClientOptions::default());
         for bad in ["", "localhost", "a:b", ":1", "a b:1", "host:99999"] {
             assert!(connect(vec![bad.to_owned()]).is_err(), "{bad}");

@@ -1,7 +1,7 @@
-//! Watching keys, over lost connections and from node to node.
+//! Watches that resume across connection losses and nodes.
 //!
-//! A watch always knows the revision up to which it has seen everything, and resumes after it. It hides nothing: what a node sends
-//! is handed on as it comes, so that a node which repeats or leaves out something is found out.
+//! A watch tracks the last revision that it has fully seen, and resumes after it. It passes on everything that a node
+//! sends without filtering, so that duplicates and gaps stay visible to a checker.
 
 use std::time::{Duration, Instant};
 
@@ -13,44 +13,45 @@ use crate::api::{WatchReply, WatchRequest};
 use crate::machine::{RangeQuery, Revision, RevisionChanges};
 use crate::security::Security;
 
-/// The first pause after a node did not answer, and the longest.
-const PAUSES: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(100)];
+/// Minimum and maximum reconnection backoff.
+const BACKOFF: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(100)];
 
-/// What a watch tells.
+/// An event of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchEvent {
-    /// A revision has changed something.
+    /// The changes of one revision.
     Changes(RevisionChanges),
-    /// Nothing of interest has changed up to and including this revision.
+    /// There are no further changes in the range up to and including this revision.
     Through(Revision),
 }
 
-/// Why a watch told nothing.
-#[allow(missing_docs, reason = "the messages say what it is")]
+/// The reason why [`Watch::next`] returned no event.
+#[allow(missing_docs, reason = "the error messages document the variants")]
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum WatchEnd {
     #[error("the revisions up to {} are compacted", first.0.saturating_sub(1))]
     Compacted { first: Revision },
-    /// The watch goes on with the next call.
-    #[error("nothing came in time (last: {detail})")]
+    /// The next call continues the watch.
+    #[error("no event before the timeout (last error: {detail})")]
     Timeout { detail: String },
 }
 
-/// A watch.
+/// A watch on a key range.
 pub struct Watch {
     remotes: Vec<Remote>,
     node: usize,
     range: RangeQuery,
-    /// The next revision that is wanted; `None`: whatever comes next, as the first node sees it.
+    /// The next revision to receive; `None` for the next one that the first node applies.
     next: Option<Revision>,
     stream: Option<Streaming<WatchReply>>,
     waiting: std::collections::VecDeque<RevisionChanges>,
     through: Option<Revision>,
-    pause: Duration,
+    backoff: Duration,
 }
 
 impl Watch {
-    /// A watch of the keys in `range` at the nodes at `nodes`, number `preferred` first, from a revision on or from now on.
+    /// Creates a watch on `range` that starts at revision `from`, or at the next revision. It tries `nodes[preferred]`
+    /// first.
     pub fn new(
         nodes: &[String],
         preferred: usize,
@@ -60,7 +61,7 @@ impl Watch {
         Watch::with_security(nodes, preferred, range, from, &Security::default())
     }
 
-    /// The same, with TLS and the token.
+    /// Like [`Watch::new`], with credentials.
     pub fn with_security(
         nodes: &[String],
         preferred: usize,
@@ -77,16 +78,16 @@ impl Watch {
             stream: None,
             waiting: std::collections::VecDeque::new(),
             through: None,
-            pause: PAUSES[0],
+            backoff: BACKOFF[0],
         })
     }
 
-    /// Whether a node answers, as far as is known.
+    /// Returns whether the watch has an open stream.
     pub fn is_connected(&self) -> bool {
         self.stream.is_some()
     }
 
-    /// Drops the connection; the next call resumes, at the next node.
+    /// Drops the connection. The next call resumes on the next node.
     pub fn disconnect(&mut self) {
         self.stream = None;
         self.waiting.clear();
@@ -94,7 +95,7 @@ impl Watch {
         self.node = (self.node + 1) % self.remotes.len();
     }
 
-    /// What comes next, within `timeout`. May be dropped half-way without loss.
+    /// Returns the next event, waiting up to `timeout`. Cancel-safe.
     pub async fn next(&mut self, timeout: Duration) -> Result<WatchEvent, WatchEnd> {
         let deadline = Instant::now() + timeout;
         let mut detail = "none".to_owned();
@@ -110,25 +111,25 @@ impl Watch {
             let left = deadline.saturating_duration_since(Instant::now());
             match tokio::time::timeout(left, self.receive()).await {
                 Err(_) => return Err(WatchEnd::Timeout { detail }),
-                Ok(Ok(())) => self.pause = PAUSES[0],
-                Ok(Err(Lost::End(end))) => {
+                Ok(Ok(())) => self.backoff = BACKOFF[0],
+                Ok(Err(ReceiveError::End(end))) => {
                     self.disconnect();
                     return Err(end);
                 }
-                Ok(Err(Lost::Connection(lost))) => {
+                Ok(Err(ReceiveError::Connection(lost))) => {
                     self.disconnect();
                     detail = lost;
                     let left = deadline.saturating_duration_since(Instant::now());
-                    tokio::time::sleep(self.pause.min(left)).await;
-                    self.pause = (self.pause * 2).min(PAUSES[1]);
+                    tokio::time::sleep(self.backoff.min(left)).await;
+                    self.backoff = (self.backoff * 2).min(BACKOFF[1]);
                 }
             }
         }
     }
 
-    /// Takes one message in.
-    async fn receive(&mut self) -> Result<(), Lost> {
-        let lost = |error: &dyn std::error::Error| Lost::Connection(chain(error));
+    /// Receives one message, connecting first if necessary.
+    async fn receive(&mut self) -> Result<(), ReceiveError> {
+        let lost = |error: &dyn std::error::Error| ReceiveError::Connection(chain(error));
         let stream = match &mut self.stream {
             Some(stream) => stream,
             empty => {
@@ -144,14 +145,14 @@ impl Watch {
                 self.through = Some(changes.through);
                 Ok(())
             }
-            Some(WatchReply::Compacted { first }) => Err(Lost::End(WatchEnd::Compacted { first })),
-            None => Err(Lost::Connection("the node ended the watch".to_owned())),
+            Some(WatchReply::Compacted { first }) => Err(ReceiveError::End(WatchEnd::Compacted { first })),
+            None => Err(ReceiveError::Connection("the node ended the watch".to_owned())),
         }
     }
 }
 
-/// Why no message came.
-enum Lost {
+/// The reason why `receive` failed.
+enum ReceiveError {
     Connection(String),
     End(WatchEnd),
 }

@@ -1,12 +1,12 @@
-//! Why the log or the snapshots of a node cannot be read or written, and what the operator is told.
+//! Storage errors, with advice for the operator.
 
 use std::io;
 
 use labrys_raft::{LogIndex, NodeId};
 use thiserror::Error;
 
-/// The files of a node cannot be used. Whatever it was, nothing is acknowledged after it.
-#[allow(missing_docs, reason = "the messages say what it is")]
+/// The log or a snapshot cannot be used. The node acknowledges nothing after such an error.
+#[allow(missing_docs, reason = "the error messages document the variants")]
 #[derive(Debug, Error)]
 pub enum StorageError {
     #[error(
@@ -17,19 +17,19 @@ pub enum StorageError {
     Failed { action: &'static str, file: String, source: io::Error },
     /// `fdatasync` failed.
     #[error(
-        "cannot make {file} durable: {source}. What the disk holds is unknown now and a second try would prove nothing, \
-         so the node ends"
+        "cannot make {file} durable: {source}. The disk's contents are now unknown and a retry would prove nothing, \
+         so the node exits"
     )]
     Sync { file: String, source: io::Error },
-    #[error("the log has failed before")]
+    #[error("the log is unusable after an earlier failure")]
     FailedBefore,
-    /// More in one group than a frame can hold.
+    /// A group commit exceeds the maximum frame size.
     #[error("a group of {length} bytes is too large for the log")]
     TooLarge { length: usize },
-    /// Data that had been durable is damaged.
+    /// Previously durable data is corrupt.
     #[error(
         "the log is damaged: {file} at byte {offset}: {detail}, although later records are intact, so this is not a \
-         write that was interrupted by a crash. Do not delete the file: the node would forget what it has promised. Restore the \
+         write that was interrupted by a crash. Do not delete the file: the node would lose its votes and acknowledged entries. Restore the \
          data directory from a backup, or remove this node from the cluster, empty its data directory, and add it as \
          a new node"
     )]
@@ -43,18 +43,18 @@ pub enum StorageError {
     OtherNode { file: String, found: NodeId, expected: NodeId },
     #[error("{file} has format version {found}; this program reads version {supported}")]
     OtherVersion { file: String, found: u32, supported: u32 },
-    #[error("the snapshot {file} is damaged: {detail}; it is passed over")]
+    #[error("the snapshot {file} is damaged: {detail}; skipping it")]
     DamagedSnapshot { file: String, detail: String },
-    /// It is damaged, and the log does not have what it contained.
+    /// The snapshot is corrupt, and the log cannot replace it.
     #[error(
         "the snapshot {file} is damaged: {detail}, and the log does not reach from an older one to entry {index}. Do not \
-         delete the file: the node would forget what it has promised. Restore the data directory from a backup, or remove \
+         delete the file: the node would lose its votes and acknowledged entries. Restore the data directory from a backup, or remove \
          this node from the cluster, empty its data directory, and add it as a new node"
     )]
     IrreplaceableSnapshot { file: String, detail: String, index: LogIndex },
-    /// It is what was written, and this program cannot read it.
+    /// The snapshot is intact, but this version cannot decode it.
     #[error(
-        "the snapshot {file} is intact, but of another version of this program: {detail}. Start the version that wrote it, \
+        "the snapshot {file} is intact, but was written by another version of this program: {detail}. Start the version that wrote it, \
          or remove this node from the cluster, empty its data directory, and add it as a new node"
     )]
     UnusableSnapshot { file: String, detail: String },
@@ -65,7 +65,7 @@ fn is_full(error: &io::Error) -> bool {
 }
 
 impl StorageError {
-    /// That `action` failed on `file`.
+    /// Wraps the I/O error of `action` on `file`.
     pub fn of(action: &'static str, file: &str, source: io::Error) -> StorageError {
         let file = file.to_owned();
         if is_full(&source) {
@@ -75,12 +75,12 @@ impl StorageError {
         }
     }
 
-    /// That the snapshot in `file` is not what was written.
+    /// Returns the error for a corrupt snapshot in `file`.
     pub fn damaged(file: &str, detail: &str) -> StorageError {
         StorageError::DamagedSnapshot { file: file.to_owned(), detail: detail.to_owned() }
     }
 
-    /// That syncing `file` failed. Some file systems find out only then that they are full.
+    /// Wraps a sync error. Some file systems report a full disk only at this point.
     pub fn of_sync(file: &str, source: io::Error) -> StorageError {
         if is_full(&source) {
             return StorageError::of("sync", file, source);

@@ -1,4 +1,4 @@
-//! A directory of the operating system.
+//! [`Disk`] on the real file system.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -14,21 +14,21 @@ use crate::server::failpoints::{self, Failpoints, Point};
 pub struct RealDisk {
     directory: PathBuf,
     open: BTreeMap<String, File>,
-    /// What is passed on the way to it. An error of a point is one of the disk, whose source is [`failpoints::Reached`].
+    /// An injected error appears as an I/O error whose source is [`failpoints::Reached`].
     failpoints: Option<Arc<Failpoints>>,
 }
 
 impl RealDisk {
-    /// The directory at `directory`, which is created if it is missing. Its name is durable then, also if a process that
-    /// died had created it, or one above it, and not synced the name.
+    /// Opens `directory`, creating it if necessary. Its path is durable afterwards, even if a crashed process created
+    /// part of it without syncing.
     pub fn open(directory: &Path) -> io::Result<RealDisk> {
         create_durably(directory)?;
         Ok(RealDisk { directory: directory.to_owned(), open: BTreeMap::new(), failpoints: None })
     }
 
-    /// The same, by way of these failpoints.
+    /// Enables `failpoints` on this disk.
     #[must_use]
-    pub fn passing(self, failpoints: Option<Arc<Failpoints>>) -> RealDisk {
+    pub fn with_failpoints(self, failpoints: Option<Arc<Failpoints>>) -> RealDisk {
         RealDisk { failpoints, ..self }
     }
 
@@ -49,8 +49,8 @@ impl RealDisk {
     }
 }
 
-/// Creates what is missing on the way to `directory`, and syncs the name of everything created and of the deepest directory
-/// that was there: all above it were synced before it was created, if they were created here at all.
+/// Creates the missing components of `directory`, and syncs their directory entries and that of the deepest existing
+/// one. If this function created any higher ones, it synced them before going deeper.
 fn create_durably(directory: &Path) -> io::Result<()> {
     let parent = match directory.parent() {
         None => return Ok(()), // the root
@@ -60,7 +60,7 @@ fn create_durably(directory: &Path) -> io::Result<()> {
     if directory.is_dir() {
         return match File::open(parent) {
             Ok(parent) => parent.sync_all(),
-            // Who may not read it has not created anything in it.
+            // This process cannot have created anything in a directory that it may not read.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
             Err(error) => Err(error),
         };
@@ -72,8 +72,8 @@ fn create_durably(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether a file is one of the log's ([`crate::wal::segment_name`]).
-fn is_of_log(name: &str) -> bool {
+/// Returns whether `name` is a log segment ([`crate::wal::segment_name`]).
+fn is_log_segment(name: &str) -> bool {
     name.starts_with("wal-")
 }
 
@@ -82,7 +82,7 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
-            // A name that is not text is none of ours.
+            // The store creates only UTF-8 names.
             if let (true, Ok(name)) = (entry.file_type()?.is_file(), entry.file_name().into_string()) {
                 names.push(name);
             }
@@ -120,7 +120,7 @@ impl Disk for RealDisk {
     }
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
-        if !is_of_log(name) {
+        if !is_log_segment(name) {
             return self.file(name)?.sync_data();
         }
         self.pass(Point::BeforeWalSync)?;
@@ -136,7 +136,7 @@ impl Disk for RealDisk {
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
-        if is_of_log(name) {
+        if is_log_segment(name) {
             self.pass(Point::BeforeLogRemove)?;
         }
         self.open.remove(name);
@@ -159,7 +159,7 @@ mod tests {
     use crate::server::failpoints::{FailpointCommand, Reached};
 
     #[test]
-    fn what_is_appended_is_read_back_after_renaming_and_cutting() {
+    fn appended_data_is_read_back_after_rename_and_truncate() {
         let directory = tempfile::tempdir().unwrap();
         let mut disk = RealDisk::open(&directory.path().join("deep/er")).unwrap();
         disk.create("a").unwrap();
@@ -180,10 +180,11 @@ mod tests {
     }
 
     #[test]
-    fn a_failpoint_on_the_way_to_the_disk_fails_as_the_disk_would() {
+    fn failpoints_surface_as_disk_errors() {
         let directory = tempfile::tempdir().unwrap();
         let failpoints = Arc::new(Failpoints::default());
-        let mut disk = RealDisk::open(directory.path()).unwrap().passing(Some(Arc::clone(&failpoints)));
+        let mut disk =
+            RealDisk::open(directory.path()).unwrap().with_failpoints(Some(Arc::clone(&failpoints)));
         for name in ["wal-1.log", "other"] {
             disk.create(name).unwrap();
         }

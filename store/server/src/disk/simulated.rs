@@ -1,13 +1,12 @@
-//! A disk in memory that forgets, tears and fails as a real one may.
+//! An in-memory disk that loses, tears and fails writes as a real one may.
 //!
-//! The model: the *volatile* view is what processes see; the *durable* view is what a loss of power is sure to leave. A
-//! loss of power keeps, of each file's un-synced bytes, any subset of its blocks (the rest reads as zeros, as unwritten
-//! blocks of an ext4 file do) and any length; and of the un-synced directory operations, a prefix. The choice is the
-//! caller's, by a function from a range to a number in it, so that a property test or a seeded simulation can make it.
+//! Processes see the *volatile* view; the *durable* view is what a power loss is guaranteed to preserve. A power loss
+//! keeps any length and any subset of the blocks of each file's unsynced data (lost blocks read as zeros, as on ext4),
+//! and a prefix of the unsynced directory operations. The caller supplies these choices, so that a property test or a
+//! seeded simulation can control them.
 //!
-//! The death of a process is another thing: the page cache is the kernel's and outlives it. The next process reads
-//! everything that was written, synced or not, and none of it has become durable by that. So the two views differ from
-//! the start of the next process on, which is what a program that trusts what it reads gets wrong.
+//! A process crash is different: the page cache survives it. The next process reads everything that was written,
+//! although the unsynced part is still not durable. This catches programs that assume that readable data is durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Disk;
 
-/// How a simulated disk fails.
+/// The error of an injected disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
     /// `ENOSPC`.
@@ -33,10 +32,10 @@ impl FailureKind {
     }
 }
 
-/// Chooses what a loss of power leaves: a number in `0..=limit`.
+/// Makes the choices of a power loss: given `limit`, returns a number in `0..=limit`.
 pub type PowerLoss<'a> = &'a mut dyn FnMut(u64) -> u64;
 
-/// The unit in which un-synced bytes are kept or lost.
+/// The unit in which unsynced data is kept or lost.
 const BLOCK_BYTES: usize = 64;
 
 type FileId = u64;
@@ -45,23 +44,23 @@ type FileId = u64;
 struct FileContent {
     volatile: Vec<u8>,
     durable: Vec<u8>,
-    /// Up to here the two are known to be the same, so that a sync costs as much as was written since the last one.
+    /// Length of the prefix known to be equal in both views, so that a sync copies only new data.
     agreed: usize,
-    /// From here to there, a sync that failed has marked as written what is on no disk: readable, and never written again.
+    /// The range that a failed sync marked clean without writing. It stays readable but is never written.
     dropped: Option<(usize, usize)>,
-    /// Where what the last sync made durable begins; `None`: no sync has yet.
+    /// Start of the data that the last sync made durable; `None` before the first sync.
     last_sync_from: Option<usize>,
 }
 
 impl FileContent {
-    /// Up to here it was durable before its last sync began. Of a file that was made shorter nothing is taken for that, since what is
-    /// last now may have been synced last.
+    /// Returns the length that was durable before the last sync. Returns 0 for a truncated file, whose new end may
+    /// belong to a last sync.
     fn settled(&self) -> usize {
         let agreed = if self.durable.len() > self.agreed { 0 } else { self.agreed };
         self.last_sync_from.map_or(agreed, |from| from.min(agreed))
     }
 
-    /// What is written becomes durable, but for what an earlier sync has dropped.
+    /// Makes all written data durable, except a range dropped by a failed sync.
     fn sync(&mut self) {
         if self.durable.len() > self.agreed {
             self.last_sync_from = Some(0);
@@ -79,7 +78,8 @@ impl FileContent {
         }
     }
 
-    /// Both views are this. No more is settled than was: a program that finds what has survived may not sync it again.
+    /// Sets both views to `left`. The settled length does not grow, because a program may not sync the surviving data
+    /// again.
     fn settle(&mut self, left: Vec<u8>) {
         self.last_sync_from = Some(self.settled());
         self.agreed = left.len();
@@ -89,7 +89,7 @@ impl FileContent {
     }
 }
 
-/// What has gone wrong with a file, and what should be there.
+/// An injected corruption, with the original bytes needed to undo it.
 #[derive(Clone, Debug)]
 pub struct Corrupted {
     file: FileId,
@@ -101,12 +101,12 @@ pub struct Corrupted {
 struct Damage {
     offset: usize,
     was: Vec<u8>,
-    /// Nothing: the file ends here.
+    /// The corrupted bytes; empty if the file was truncated at `offset`.
     is: Vec<u8>,
 }
 
 impl Corrupted {
-    /// Whether both are about the same bytes: then what should be there is not known any more when the first of both is put right.
+    /// Returns whether both corruptions affect the same bytes, in which case they cannot be undone independently.
     pub fn overlaps(&self, other: &Corrupted) -> bool {
         let both = [(&self.volatile, &other.volatile), (&self.durable, &other.durable)];
         let overlap = |(one, other): (&Option<Damage>, &Option<Damage>)| {
@@ -117,7 +117,7 @@ impl Corrupted {
 }
 
 impl Damage {
-    /// Behind the last byte that it is about.
+    /// Returns the exclusive end of the affected range.
     fn end(&self) -> usize {
         if self.is.is_empty() { usize::MAX } else { self.offset + self.is.len() }
     }
@@ -152,19 +152,19 @@ enum DirectoryChange {
     Remove(String),
 }
 
-/// How long the present process lives.
+/// The remaining lifetime of the current process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Life {
+enum Lifetime {
     #[default]
     Endless,
-    /// So many more operations that change the disk; it dies in the one after them.
+    /// The process crashes in the first mutating operation after this many.
     Left(u64),
     Killed,
 }
 
-/// The process is dead.
+/// When the process crashed.
 enum Killed {
-    /// In this very operation.
+    /// During the current operation.
     Now,
     Before,
 }
@@ -184,13 +184,13 @@ struct State {
     next_id: FileId,
     fail_append: Option<FailureKind>,
     fail_sync: Option<FailureKind>,
-    /// Only once.
+    /// Like `fail_sync`, but only once.
     fail_next_sync: Option<FailureKind>,
-    life: Life,
+    life: Lifetime,
     sync_count: u64,
 }
 
-/// A disk in memory; clones share it, as processes started one after the other share a disk.
+/// An in-memory disk. Clones share their state, as consecutive processes share a disk.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedDisk {
     state: Arc<Mutex<State>>,
@@ -212,7 +212,7 @@ fn change_names(names: &mut BTreeMap<String, FileId>, change: &DirectoryChange) 
     }
 }
 
-/// What is left of a file whose un-synced bytes are subject to `choose`.
+/// Returns the content of `file` after a power loss.
 fn tear(file: &FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
     if file.dropped.is_some() {
         return file.durable.clone();
@@ -222,7 +222,7 @@ fn tear(file: &FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
     if common == file.volatile.len() && common == file.durable.len() {
         return file.durable.clone();
     }
-    // A cut that was not synced may or may not have happened.
+    // An unsynced truncation may or may not have happened.
     let base = if file.durable.len() > common && choose(1) == 0 { file.durable.len() } else { common };
     let mut left = file.durable[..base].to_vec();
     if base == common {
@@ -239,10 +239,11 @@ fn tear(file: &FileContent, choose: PowerLoss<'_>) -> Vec<u8> {
 }
 
 impl SimulatedDisk {
-    /// What is asked of each block that may survive a loss of power, and of nothing else unless by chance: 0 loses it.
+    /// The `limit` passed to [`PowerLoss`] for each unsynced block; choosing 0 loses the block. Other choices have this
+    /// limit only by coincidence.
     pub const HOLE_LIMIT: u64 = 3;
 
-    /// An empty disk.
+    /// Creates an empty disk.
     pub fn new() -> SimulatedDisk {
         SimulatedDisk::default()
     }
@@ -251,22 +252,22 @@ impl SimulatedDisk {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The process dies in its operation after the next `operations` ones that change the disk: of an append in that
-    /// moment the first half is done, of anything else nothing. From then on every such operation fails, until
+    /// Crashes the process in the first mutating operation after the next `operations`. An interrupted append writes
+    /// half of its data; other operations have no effect. All later mutations fail until
     /// [`SimulatedDisk::start_process`].
     pub fn kill_process_after(&self, operations: u64) {
-        self.state().life = Life::Left(operations);
+        self.state().life = Lifetime::Left(operations);
     }
 
-    /// The next process begins: it sees everything that the one before had written; nothing has become durable by that.
-    /// Gives whether that one had died of [`SimulatedDisk::kill_process_after`].
+    /// Starts the next process, which sees all earlier writes, durable or not. Returns whether
+    /// [`SimulatedDisk::kill_process_after`] crashed the previous one.
     pub fn start_process(&self) -> bool {
         let mut state = self.state();
         (state.fail_append, state.fail_sync, state.fail_next_sync) = (None, None, None);
-        std::mem::take(&mut state.life) == Life::Killed
+        std::mem::take(&mut state.life) == Lifetime::Killed
     }
 
-    /// Loses power: what was not synced is kept, torn or lost as `choose` says; what is left is durable.
+    /// Simulates a power loss: `choose` decides which unsynced data survives. The result is durable.
     pub fn lose_power(&self, choose: PowerLoss<'_>) {
         let mut state = self.state();
         let changes = std::mem::take(&mut state.unsynced_changes);
@@ -279,41 +280,41 @@ impl SimulatedDisk {
             let left = tear(file, choose);
             file.settle(left);
         }
-        state.drop_nameless();
+        state.drop_unlinked();
         (state.fail_append, state.fail_sync, state.fail_next_sync) = (None, None, None);
-        state.life = Life::Endless;
+        state.life = Lifetime::Endless;
     }
 
-    /// From now on nothing fails any more.
+    /// Clears all injected failures.
     pub fn clear_failures(&self) {
         let mut state = self.state();
         (state.fail_append, state.fail_sync, state.fail_next_sync) = (None, None, None);
     }
 
-    /// The files that processes see and their lengths, in the order of their names.
+    /// Returns the visible files and their lengths, sorted by name.
     pub fn files(&self) -> Vec<(String, usize)> {
         let state = self.state();
         let length = |id: &FileId| state.files.get(id).map_or(0, |file| file.volatile.len());
         state.volatile_names.iter().map(|(name, id)| (name.clone(), length(id))).collect()
     }
 
-    /// From now on appends fail half-way.
+    /// Makes all further appends fail after writing half of their data.
     pub fn fail_appends(&self, kind: FailureKind) {
         self.state().fail_append = Some(kind);
     }
 
-    /// From now on syncs fail.
+    /// Makes all further syncs fail.
     pub fn fail_syncs(&self, kind: FailureKind) {
         self.state().fail_sync = Some(kind);
     }
 
-    /// The next sync of a file fails, and those after it succeed: without having written what the failed one was to write, since
-    /// the kernel has marked those pages as clean (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
+    /// Makes the next file sync fail. Later syncs succeed without writing its data, because the kernel has marked those
+    /// pages clean (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
     pub fn fail_next_sync(&self, kind: FailureKind) {
         self.state().fail_next_sync = Some(kind);
     }
 
-    /// Flips one bit of a file, durably as far as it was synced, as a failing medium does.
+    /// Flips one bit of a file in both views, like a failing medium.
     #[cfg(test)]
     pub(crate) fn flip_bit(&self, name: &str, offset: usize, bit: u8) {
         let flip = |bytes: &mut Vec<u8>| {
@@ -324,16 +325,16 @@ impl SimulatedDisk {
         assert!(self.corrupt(name, flip).is_some());
     }
 
-    /// As [`SimulatedDisk::files`], and of each how many bytes from its beginning were durable before its last sync began. What a sync
-    /// made durable after them cannot be told, if it is damaged, from a write that a crash interrupted.
+    /// Like [`SimulatedDisk::files`], but returns the length that was durable before each file's last sync. Corruption
+    /// beyond it is indistinguishable from a torn write.
     pub fn settled_files(&self) -> Vec<(String, usize)> {
         let state = self.state();
         let settled = |id: &FileId| state.files.get(id).map_or(0, FileContent::settled);
         state.volatile_names.iter().map(|(name, id)| (name.clone(), settled(id))).collect()
     }
 
-    /// Makes the bytes of a file go wrong, durably, as `corrupt` says, which may change them or cut them short. `None` if nothing
-    /// has.
+    /// Applies `corrupt`, which may modify or truncate the bytes, to both views of a file. Returns `None` if nothing
+    /// changed.
     pub fn corrupt(&self, name: &str, mut corrupt: impl FnMut(&mut Vec<u8>)) -> Option<Corrupted> {
         let mut state = self.state();
         let id = state.volatile_names.get(name).copied()?;
@@ -349,7 +350,7 @@ impl SimulatedDisk {
         is_any.then_some(Corrupted { file: id, volatile, durable })
     }
 
-    /// Puts back what should be there, where nobody has written since.
+    /// Undoes a corruption, unless its bytes have since been overwritten.
     pub fn put_right(&self, corrupted: &Corrupted) {
         let mut state = self.state();
         let Some(file) = state.files.get_mut(&corrupted.file) else { return };
@@ -362,7 +363,7 @@ impl SimulatedDisk {
         }
     }
 
-    /// How many times a file was synced.
+    /// Returns the number of file syncs.
     pub fn sync_count(&self) -> u64 {
         self.state().sync_count
     }
@@ -374,8 +375,8 @@ impl State {
         self.files.get_mut(id).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))
     }
 
-    /// Frees the space of files that have no name any more and cannot get one back.
-    fn drop_nameless(&mut self) {
+    /// Frees the files that have no name in either view.
+    fn drop_unlinked(&mut self) {
         let State { files, volatile_names, durable_names, .. } = self;
         let named: BTreeSet<FileId> =
             volatile_names.values().chain(durable_names.values()).copied().collect();
@@ -387,16 +388,16 @@ impl State {
         self.unsynced_changes.push(change);
     }
 
-    /// Spends one operation of the process's life.
+    /// Counts one operation against the process's lifetime.
     fn spend_operation(&mut self) -> Result<(), Killed> {
         match &mut self.life {
-            Life::Endless => Ok(()),
-            Life::Killed => Err(Killed::Before),
-            Life::Left(0) => {
-                self.life = Life::Killed;
+            Lifetime::Endless => Ok(()),
+            Lifetime::Killed => Err(Killed::Before),
+            Lifetime::Left(0) => {
+                self.life = Lifetime::Killed;
                 Err(Killed::Now)
             }
-            Life::Left(operations) => {
+            Lifetime::Left(operations) => {
                 *operations -= 1;
                 Ok(())
             }
@@ -512,7 +513,7 @@ impl Disk for SimulatedDisk {
         }
         state.durable_names = state.volatile_names.clone();
         state.unsynced_changes.clear();
-        state.drop_nameless();
+        state.drop_unlinked();
         Ok(())
     }
 }
@@ -521,7 +522,7 @@ impl Disk for SimulatedDisk {
 mod tests {
     use super::*;
 
-    /// A disk with an empty file `a`, whose name is durable.
+    /// Returns a disk with a durable, empty file `a`.
     fn with_file() -> SimulatedDisk {
         let mut disk = SimulatedDisk::new();
         disk.create("a").unwrap();
@@ -530,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_of_power_loses_what_was_not_synced_and_nothing_else() {
+    fn power_loss_loses_only_unsynced_data() {
         let mut disk = with_file();
         disk.append("a", b"safe").unwrap();
         disk.sync("a").unwrap();
@@ -544,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_last_sync_made_durable_is_not_settled() {
+    fn data_of_the_last_sync_is_not_settled() {
         let mut disk = with_file();
         let settled = |disk: &SimulatedDisk| disk.settled_files()[0].1;
         disk.append("a", &[1; 100]).unwrap();
@@ -636,7 +637,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_the_ones_asked_for() {
+    fn injected_failures_have_the_requested_error() {
         let mut disk = with_file();
         disk.fail_appends(FailureKind::NoSpace);
         assert_eq!(disk.append("a", b"1234").unwrap_err().kind(), io::ErrorKind::StorageFull);
@@ -645,7 +646,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_that_succeeds_after_one_that_failed_has_not_written_what_that_one_dropped() {
+    fn retrying_a_failed_sync_does_not_write_the_dropped_data() {
         let mut disk = with_file();
         disk.append("a", b"safe").unwrap();
         disk.sync("a").unwrap();
@@ -667,7 +668,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_file_is_read_if_the_file_has_it() {
+    fn read_range_fails_beyond_the_end() {
         let mut disk = with_file();
         disk.append("a", b"0123456789").unwrap();
         assert_eq!(disk.length("a").unwrap(), 10);

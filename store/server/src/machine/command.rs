@@ -1,17 +1,16 @@
-//! The commands in the log. Encoded with postcard; the encoding is part of the log's format.
+//! The commands in the log. Their postcard encoding is part of the on-disk format.
 //!
-//! What can be in a command is bounded where requests come in (`api::limits`), so that nothing here needs a limit of its own:
-//! a node applies whatever its leader has put into the log.
+//! Size limits are enforced on arrival (`api::limits`), not here: a node must apply whatever the leader has logged.
 
 use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::api::limits::few;
+use crate::api::limits::bounded_list;
 
 labrys_raft::number! {
-    /// A state of the keys. 0 is the empty one; each step that changes keys makes the next one, without gaps.
+    /// A version of the key space. 0 is empty, and each change creates the next revision.
     Revision
 }
 labrys_raft::number! {
@@ -19,11 +18,11 @@ labrys_raft::number! {
     LeaseId
 }
 labrys_raft::number! {
-    /// A fencing token: each acquisition of any lock has a larger one than all before it.
+    /// A fencing token. It increases with every acquisition of any lock.
     LockToken
 }
 
-/// A client's session: 128 bits that the client draws at random, so that no two clients ever have the same.
+/// A client session's id: 128 random bits chosen by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SessionId(pub u128);
@@ -34,153 +33,153 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// Where a write stands within its session. See [`super::sessions`] for what follows from it.
+/// The session and sequence number of a write, used for deduplication. See [`super::sessions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Placement {
     /// The session.
     pub session: SessionId,
-    /// From 1, one number per operation; a retry repeats it.
+    /// Numbers the session's operations from 1. A retry reuses its number.
     pub sequence: u64,
-    /// The client has had a reply that proves that the cluster knows the session.
+    /// Whether an earlier reply has proved that the cluster knows the session.
     pub established: bool,
 }
 
-/// A command as it stands in the log.
+/// A timestamped command, as stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamped {
-    /// The time of the leader that proposed it, in milliseconds of log time. Log time, by which leases and sessions expire, is
-    /// the largest stamp so far: it never runs back, whatever a leader's clock does.
+    /// The proposing leader's time. *Log time*, by which leases and sessions expire, is the largest timestamp so far,
+    /// so it is monotonic whatever the leaders' clocks do.
     pub time_ms: u64,
-    /// What is to be done.
+    /// The command.
     pub body: Body,
 }
 
 /// The two kinds of commands.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// A client's.
+    /// A client's command.
     Client(Command),
-    /// The leader's own: nothing but the time, so that leases expire when no client writes. `revoked` are leases to be revoked, whatever
-    /// their expiry says: always empty, but for a defect.
+    /// Advances log time, so that leases expire without client writes. `revoked` lists leases to revoke
+    /// unconditionally; only a defect fills it.
     Tick { revoked: Vec<LeaseId> },
 }
 
 /// A client's command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// Where it stands in its session.
+    /// Its session and sequence number.
     pub placement: Placement,
-    /// What it does.
+    /// The operation to execute.
     pub operation: Operation,
 }
 
-/// A change of the state.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// A write operation.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
-    /// One step on its own.
+    /// A single step.
     Step(Step),
-    /// Several steps at one position of the log: all of them or none.
+    /// Several steps, executed atomically.
     Transaction(Transaction),
-    /// The end of an interactive transaction.
+    /// The commit of an interactive transaction.
     Commit(Commit),
-    /// Forgets the states before `revision`, which is then the first that can still be read.
+    /// Discards the history before `revision`.
     Compact { revision: Revision },
-    /// A new lease, which lasts so long without a renewal, in log time.
+    /// Grants a lease that expires after `ttl_ms` of log time unless it is renewed.
     GrantLease { ttl_ms: u64 },
-    /// Makes a lease last its whole time again from now on.
+    /// Restarts a lease's time to live.
     RenewLease { lease: LeaseId },
-    /// Ends a lease: its keys are deleted, its locks are free.
+    /// Revokes a lease, which deletes its keys and releases its locks.
     RevokeLease { lease: LeaseId },
-    /// Takes a lock if it is free. Taking a lock that the same lease has is not a change.
+    /// Acquires a lock if it is free. Idempotent for the lease that holds it.
     AcquireLock { name: Bytes, lease: LeaseId },
-    /// Gives a lock back, by what its acquisition brought.
+    /// Releases a lock if `token` still holds it.
     ReleaseLock { name: Bytes, token: LockToken },
 }
 
 /// One read or write of keys.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// Reads a key.
     Get { key: Bytes },
-    /// Reads keys in order.
+    /// Reads a range of keys in order.
     Range(RangeQuery),
-    /// Sets a key, which ends with this lease. `None`: with none, also if it had one.
+    /// Sets a key and attaches it to `lease`. `None` detaches it from any lease.
     Put { key: Bytes, value: Bytes, lease: Option<LeaseId> },
-    /// Sets a key if it has the expected value; `None`: if it does not exist. A key that is set keeps its lease.
+    /// Sets a key if its value is `expected`, where `None` means absent. The key keeps its lease.
     CompareAndSet { key: Bytes, expected: Option<Bytes>, value: Bytes },
     /// Removes a key.
     Delete { key: Bytes },
-    /// Adds to the end of a value; a key that does not exist has an empty one. It keeps its lease.
+    /// Appends to a value, treating a missing key as empty. The key keeps its lease.
     Append { key: Bytes, suffix: Bytes },
-    /// Adds to a number, written in decimal ASCII; a key that does not exist is 0. It keeps its lease.
+    /// Adds to a decimal ASCII number, treating a missing key as 0. The key keeps its lease.
     Increment { key: Bytes, by: i64 },
 }
 
-/// Consecutive keys.
+/// A range of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RangeQuery {
-    /// The first.
+    /// Inclusive start.
     pub start: Bytes,
-    /// Where to stop: the first key that is not wanted. `None`: after the last.
+    /// Exclusive end; `None` for no end.
     pub end: Option<Bytes>,
-    /// Most items; 0 leaves it to the state machine.
+    /// Maximum items; 0 for the state machine's limit.
     pub limit: u32,
 }
 
 impl RangeQuery {
-    /// Whether no key can be within.
+    /// Returns whether the range cannot contain any key.
     pub fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
 
-    /// Whether `key` is within.
+    /// Returns whether `key` is in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start <= key && self.end.as_ref().is_none_or(|end| key < end)
     }
 }
 
-/// If all conditions hold, the one list of steps, and else the other. A step that cannot be done ends it without any change.
+/// An atomic if-then-else. If any step fails, the transaction changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
-    /// All must hold.
-    #[serde(deserialize_with = "few")]
+    /// The conditions, all of which must hold.
+    #[serde(deserialize_with = "bounded_list")]
     pub conditions: Vec<Condition>,
-    /// What is done then. Each step sees the ones before.
-    #[serde(deserialize_with = "few")]
+    /// The steps to run if they hold. Each step sees the earlier ones.
+    #[serde(deserialize_with = "bounded_list")]
     pub then: Vec<Step>,
-    /// What is done else.
-    #[serde(deserialize_with = "few")]
+    /// The steps to run otherwise.
+    #[serde(deserialize_with = "bounded_list")]
     pub otherwise: Vec<Step>,
 }
 
-/// Something about the state.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// A condition of a transaction.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// How something of a key compares to what is given. One that does not exist has version 0, and 0 for its revisions, and no value: its
-    /// value is not equal to, less or greater than any.
+    /// Compares an attribute of a key with an operand. A missing key has version and revisions 0, and its value
+    /// satisfies only `NotEqual`.
     Key { key: Bytes, relation: Relation, operand: Operand },
-    /// The lock is held by that acquisition: what makes a write of a lock's holder safe.
+    /// The lock is still held under `token`. This fences the holder's writes.
     LockHeld { name: Bytes, token: LockToken },
 }
 
-/// What of a key is compared, and to what.
+/// The attribute of a key to compare, and the value to compare it with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operand {
-    /// Its value, byte by byte.
+    /// The value, compared bytewise.
     Value(Bytes),
-    /// How often it has been changed since it was created.
+    /// The number of changes since the key was created.
     Version(u64),
-    /// When it was created.
+    /// The revision that created the key.
     Created(Revision),
-    /// When it was changed last.
+    /// The revision that last modified the key.
     Modified(Revision),
 }
 
-/// How two things compare.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Relation {
     /// `==`
@@ -193,46 +192,46 @@ pub enum Relation {
     Greater,
 }
 
-/// The end of an interactive transaction, which has read the state `snapshot` and now writes: see [`super::transaction`].
+/// The commit of an interactive transaction; see [`super::transaction`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Commit {
-    /// The state that it has read.
+    /// The revision that the transaction read.
     pub snapshot: Revision,
-    /// What is to be checked.
+    /// Determines which conflicts abort the transaction.
     pub isolation: Isolation,
-    /// What it has read.
-    #[serde(deserialize_with = "few")]
+    /// The read set.
+    #[serde(deserialize_with = "bounded_list")]
     pub reads: Vec<ReadItem>,
-    /// What it writes; `None` deletes. The last of several of the same key counts.
-    #[serde(deserialize_with = "few")]
+    /// The writes; `None` deletes the key. The last write to a key wins.
+    #[serde(deserialize_with = "bounded_list")]
     pub writes: Vec<(Bytes, Option<Bytes>)>,
 }
 
-/// How far interactive transactions are isolated from each other.
+/// The isolation level of an interactive transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Isolation {
-    /// Nothing that it writes was written since its snapshot.
+    /// Aborts if a key in the write set has changed since the snapshot.
     Snapshot,
-    /// And nothing that it has read was.
+    /// Also aborts if anything in the read set has changed.
     Serializable,
 }
 
-/// Something that an interactive transaction has read.
+/// An item of a read set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadItem {
-    /// A key, whether it was there or not.
+    /// A key, present or absent.
     Key(Bytes),
-    /// All keys of a range, those that were not there as well. Its limit does not count.
+    /// A whole range, including absent keys. Its limit is ignored.
     Range(RangeQuery),
 }
 
 impl Stamped {
-    /// As it is put into the log.
+    /// Encodes the command for the log.
     pub fn encode(&self) -> postcard::Result<Bytes> {
         postcard::to_stdvec(self).map(Bytes::from)
     }
 
-    /// From the log.
+    /// Decodes a command from the log.
     pub fn decode(bytes: &[u8]) -> postcard::Result<Stamped> {
         postcard::from_bytes(bytes)
     }

@@ -1,5 +1,5 @@
-//! A rolling digest: the digest at an index is a hash of the one before, the entry, its outcome, and what it changed (XXH3, 64
-//! bits).
+//! A rolling digest. The digest at an index is the 64-bit XXH3 hash of the previous digest, the entry, its outcome and
+//! its changes.
 
 use std::collections::VecDeque;
 
@@ -19,12 +19,12 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    /// Those after `applied`, which has `digest`. Keeps at most `limit` of them, at least one.
+    /// Starts at index `applied` with `digest`. Keeps the latest `limit` digests, and at least one.
     pub(super) fn new(applied: LogIndex, digest: u64, limit: usize) -> Digests {
         Digests { first: applied, kept: VecDeque::from([digest]), limit: limit.max(1) }
     }
 
-    /// Adds the next entry, which led from `before` to `state`. O(size of the entry and of its changes).
+    /// Adds the next entry, which led from revision `before` to `state`. O(size of the entry and its changes).
     pub(super) fn add(&mut self, entry: &Entry, outcome: Option<&Outcome>, state: &State, before: Revision) {
         let mut hasher = Xxh3::new();
         hasher.update(&self.last().to_le_bytes());
@@ -58,19 +58,18 @@ impl Digests {
         self.kept.push_back(hasher.digest());
     }
 
-    /// The latest one.
     pub(super) fn last(&self) -> u64 {
         self.kept.back().copied().unwrap_or_default()
     }
 
-    /// The digest at `index`, if it is kept.
+    /// Returns the digest at `index`, if it is retained.
     pub(super) fn at(&self, index: LogIndex) -> Option<u64> {
         let offset = usize::try_from(index.0.checked_sub(self.first.0)?).ok()?;
         self.kept.get(offset).copied()
     }
 }
 
-/// What is hashed here is always encodable; were it not, all nodes would leave it out alike.
+/// Hashes the encoding of `value`. Encoding cannot fail here, and if it did, it would fail on all nodes alike.
 fn add_encoded(hasher: &mut Xxh3, value: &impl Serialize) {
     if let Ok(bytes) = postcard::to_stdvec(value) {
         hasher.update(&(bytes.len() as u64).to_le_bytes());

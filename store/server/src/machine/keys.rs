@@ -1,24 +1,22 @@
-//! The keys with all their versions, in persistent maps: a clone is O(1) and shares everything, so that a snapshot is taken
-//! without stopping the writes (`docs/decisions/`).
+//! The multi-version key space, in persistent maps. Cloning is O(1), so a snapshot does not block writes
+//! (`docs/decisions/`).
 //!
-//! Three maps: what each key has now; what each key had before, by key and revision; and which keys each revision changed.
-//! A get of the latest state looks into the first only. A version in the second ends where the key's next one begins.
+//! There are three maps: the current records; past versions, by key and revision; and the keys changed by each
+//! revision. A read of the latest revision needs only the first. A past version is valid until the key's next version.
 //!
 //! # Compaction
 //!
-//! [`Keys::compact`] only moves the mark below which nothing may be read; [`Keys::sweep`] then drops what nobody can read any
-//! more, so much per applied entry, so that a large compaction does not hold up the writes. What is swept is told by the third
-//! map: when the changes of a revision at or below the mark are swept, each of its keys loses the version before that
-//! revision (it ended at or below the mark), and a deletion its own. So a version is dropped if and only if it ended at or
-//! below the mark: all states from the mark on stay whole.
+//! [`Keys::compact`] only advances the compaction mark, below which reads are refused. [`Keys::sweep`] then frees
+//! unreadable data incrementally, so that a large compaction does not stall writes. Sweeping a revision at or below the
+//! mark drops the preceding version of each key that it changed, and its own tombstones. A version is thus dropped if
+//! and only if it ended at or below the mark, and all revisions from the mark on stay complete.
 //!
-//! # Bytes
+//! # Size bound
 //!
-//! What is kept of the states before the latest is counted change by change and bounded by [`Keys::bound_history`], which moves
-//! the mark as far as it must. The number follows from the maps alone, so it is the same on all replicas, also on one that began
-//! with a snapshot.
+//! [`Keys::bound_history`] advances the mark until the history fits a byte limit. The size is a function of the maps
+//! alone, so it is equal on all replicas, including those restored from a snapshot.
 //!
-//! Costs, with n keys and versions: O(log n) for a get, a change and each item of a range.
+//! Complexity: O(log n) per get, change and range item, with n keys and versions.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -30,40 +28,40 @@ use serde::{Deserialize, Serialize};
 
 use super::{LeaseId, RangeQuery, RangeResult, Record, Revision, RevisionProblem};
 
-/// Most items in the result of a range.
+/// Maximum items in a range result.
 const MAX_RANGE_ITEMS: usize = 10_000;
 
-/// About what the maps take for one key, besides its bytes and those of its record.
+/// Estimated map overhead per key.
 const KEY_OVERHEAD_BYTES: u64 = 64;
 
-/// What a key is to have: a value and its lease, or nothing.
+/// A value to write, with its lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NewValue {
     pub(super) value: Bytes,
     pub(super) lease: Option<LeaseId>,
 }
 
-/// Changes that are to take effect together.
+/// Changes to apply atomically; `None` deletes the key.
 pub(super) type Writes = BTreeMap<Bytes, Option<NewValue>>;
 
-/// What a revision did to a key: what it has since then, or that it was deleted.
+/// The change of one key in a revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// The key.
     pub key: Bytes,
-    /// `None`: it was deleted.
+    /// The new record, or `None` for a deletion.
     pub record: Option<Arc<Record>>,
 }
 
-/// What one revision changed, in the order of the keys, each once.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// The changes of one revision, sorted by key, with one per key.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevisionChanges {
     pub revision: Revision,
     pub changes: Vec<Change>,
 }
 
-/// Where the keys stand; part of the format of snapshots.
+/// The revision counters. Part of the snapshot format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Summary {
     revision: Revision,
@@ -78,27 +76,27 @@ pub(super) struct Keys {
     past: OrdMap<(Bytes, Revision), Option<Arc<Record>>>,
     changes: OrdMap<Revision, Arc<[Bytes]>>,
     at: Summary,
-    /// About what `past` and `changes` take.
+    /// Estimated size of `past` and `changes`.
     history_bytes: u64,
 }
 
-/// About what a key takes with what it had.
+/// Estimates the size of a past version.
 fn past_item_bytes(key: &Bytes, record: Option<&Arc<Record>>) -> u64 {
     key.len() as u64 + record.map_or(0, |record| record.size_bytes() as u64) + KEY_OVERHEAD_BYTES
 }
 
-/// About what the list of a revision's keys takes; the keys themselves are counted where they are.
+/// Estimates the size of a revision's key list, excluding the keys' bytes.
 fn changed_bytes(keys: &[Bytes]) -> u64 {
     (keys.len() as u64 + 1) * KEY_OVERHEAD_BYTES
 }
 
 impl Keys {
-    /// The latest state.
+    /// Returns the latest revision.
     pub(super) fn revision(&self) -> Revision {
         self.at.revision
     }
 
-    /// The first state that can be read.
+    /// Returns the oldest readable revision.
     pub(super) fn compacted(&self) -> Revision {
         self.at.compacted
     }
@@ -111,7 +109,7 @@ impl Keys {
         self.current.get(key)
     }
 
-    /// Which state `asked` names, if that can be read.
+    /// Resolves `asked` to a readable revision; `None` means the latest.
     pub(super) fn readable(&self, asked: Option<Revision>) -> Result<Revision, RevisionProblem> {
         match asked {
             None => Ok(self.at.revision),
@@ -125,7 +123,7 @@ impl Keys {
         }
     }
 
-    /// What a key had in a state that can be read.
+    /// Returns the record of `key` at a readable revision.
     pub(super) fn get_at(&self, key: &Bytes, revision: Revision) -> Option<&Arc<Record>> {
         match self.current.get(key) {
             Some(record) if record.modified <= revision => Some(record),
@@ -133,13 +131,13 @@ impl Keys {
         }
     }
 
-    /// The latest of a key's past versions and deletions up to `revision`.
+    /// Returns the newest past version or tombstone of `key` up to `revision`.
     fn last_past(&self, key: &Bytes, revision: Revision) -> Option<(Revision, &Option<Arc<Record>>)> {
         let ((found, at), record) = self.past.get_prev(&(key.clone(), revision))?;
         (found == key).then_some((*at, record))
     }
 
-    /// When a key was last set or deleted; 0 if never, or if it was deleted before the compaction.
+    /// Returns the revision that last set or deleted `key`; 0 if there is none or its tombstone was swept.
     pub(super) fn last_change(&self, key: &Bytes) -> Revision {
         match self.current.get(key) {
             Some(record) => record.modified,
@@ -147,7 +145,8 @@ impl Keys {
         }
     }
 
-    /// Keys of a range in a state that can be read: as many as [`MAX_RANGE_ITEMS`] and `max_bytes` allow, though at least one.
+    /// Reads a range at a readable revision, limited by [`MAX_RANGE_ITEMS`] and `max_bytes`. The first item may exceed
+    /// `max_bytes`.
     pub(super) fn range(&self, query: &RangeQuery, revision: Revision, max_bytes: usize) -> RangeResult {
         let mut collected = RangeCollector::new(query, max_bytes);
         if revision == self.at.revision {
@@ -165,13 +164,13 @@ impl Keys {
             {
                 break;
             }
-            // The key after `key` in the order of bytes.
+            // The bytewise successor of `key`.
             next = self.next_key(&Bytes::from([&key[..], &[0]].concat()));
         }
         collected.result
     }
 
-    /// The keys of a range in the latest state, in order.
+    /// Iterates in order over a range at the latest revision.
     pub(super) fn current_range(&self, query: &RangeQuery) -> impl Iterator<Item = (&Bytes, &Arc<Record>)> {
         let bounds = (!query.is_empty()).then(|| {
             let end = query.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -180,21 +179,20 @@ impl Keys {
         bounds.into_iter().flat_map(|bounds| self.current.range::<_, Bytes>(bounds))
     }
 
-    /// The first key from `from` on that has or had a value.
+    /// Returns the first key at or after `from` that has a current or past version.
     fn next_key(&self, from: &Bytes) -> Option<Bytes> {
         let current = self.current.get_next(from).map(|(key, _)| key);
         let past = self.past.get_next(&(from.clone(), Revision(0))).map(|((key, _), _)| key);
         current.into_iter().chain(past).min().cloned()
     }
 
-    /// About how many bytes the states before it take.
     #[cfg(test)]
     pub(super) fn history_bytes(&self) -> u64 {
         self.history_bytes
     }
 
-    /// Makes the changes as the next revision, at log time `now_ms`. Deleting what is not there is no change; without any
-    /// change there is no revision.
+    /// Applies `writes` as the next revision, at log time `now_ms`. Deleting a missing key is not a change, and without
+    /// changes there is no new revision.
     pub(super) fn commit(&mut self, writes: Writes, now_ms: u64) {
         let next = self.at.revision.next();
         let mut changed = Vec::with_capacity(writes.len());
@@ -222,12 +220,12 @@ impl Keys {
         }
     }
 
-    /// What the revisions from `from` on changed.
+    /// Iterates over the changes of the revisions starting at `from`.
     pub(super) fn changes_from(&self, from: Revision) -> impl Iterator<Item = RevisionChanges> + '_ {
         self.changed_from(from).map(|(revision, keys)| self.changes_of(revision, keys.iter()))
     }
 
-    /// What a revision did to some of the keys that it changed.
+    /// Returns the changes of `revision` to `keys`, all of which it must have changed.
     pub(super) fn changes_of<'a>(
         &self,
         revision: Revision,
@@ -239,7 +237,7 @@ impl Keys {
         }
     }
 
-    /// Which keys the revisions from `from` on changed.
+    /// Iterates over the changed keys of the revisions starting at `from`.
     pub(super) fn changed_from(&self, from: Revision) -> impl Iterator<Item = (Revision, &Arc<[Bytes]>)> {
         self.changes.range(from..).map(|(revision, keys)| (*revision, keys))
     }
@@ -252,12 +250,12 @@ impl Keys {
         Change { key: key.clone(), record }
     }
 
-    /// Forgets the states before `revision`, which is not in the future. A mark that is there already stays where it is.
+    /// Advances the compaction mark to `revision`, which must not be in the future. Never moves it back.
     pub(super) fn compact(&mut self, revision: Revision) {
         self.at.compacted = self.at.compacted.max(revision);
     }
 
-    /// Drops what cannot be read any more, of about `budget` changes.
+    /// Frees the unreadable data of about `budget` changes.
     pub(super) fn sweep(&mut self, budget: usize) {
         let mut done = 0;
         while done < budget && self.at.swept < self.at.compacted {
@@ -265,7 +263,7 @@ impl Keys {
         }
     }
 
-    /// Drops what can be read only before the revision after the one swept last; how many changes that had.
+    /// Sweeps the next revision and returns its number of changes.
     fn sweep_revision(&mut self) -> usize {
         self.at.swept = self.at.swept.next();
         let Some(keys) = self.changes.remove(&self.at.swept) else { return 0 };
@@ -288,8 +286,8 @@ impl Keys {
         }
     }
 
-    /// Forgets and drops as many of the oldest states as it takes for the history to have no more than `max_bytes`. Whatever is
-    /// dropped counts at least [`KEY_OVERHEAD_BYTES`], so what an entry adds is paid for by so many steps at most.
+    /// Compacts and sweeps the oldest revisions until the history has at most `max_bytes`. Each step frees at least
+    /// [`KEY_OVERHEAD_BYTES`], so the work is proportional to the data added.
     pub(super) fn bound_history(&mut self, max_bytes: u64) {
         while self.history_bytes > max_bytes && self.at.swept < self.at.revision {
             self.compact(self.at.swept.next());
@@ -317,26 +315,26 @@ impl Keys {
         self.current.insert(key, record);
     }
 
-    /// Takes over a version or deletion that is not there yet.
+    /// Inserts a past version or tombstone, which must be new.
     pub(super) fn restore_past(&mut self, key: Bytes, revision: Revision, record: Option<Arc<Record>>) {
         self.history_bytes += past_item_bytes(&key, record.as_ref());
         self.past.insert((key, revision), record);
     }
 
-    /// Takes over what a revision changed that is not there yet.
+    /// Inserts the key list of a revision, which must be new.
     pub(super) fn restore_changed(&mut self, revision: Revision, keys: Arc<[Bytes]>) {
         self.history_bytes += changed_bytes(&keys);
         self.changes.insert(revision, keys);
     }
 
-    /// How many versions and deletions before the current ones are kept.
+    /// Returns the number of retained past versions and tombstones.
     #[cfg(test)]
     pub(super) fn past_len(&self) -> usize {
         self.past.len()
     }
 }
 
-/// What a key has after `value` was given to it.
+/// Returns the record that results from writing `value` over `previous`.
 pub(super) fn next_record(
     previous: Option<&Record>,
     value: NewValue,
@@ -357,25 +355,25 @@ pub(super) fn next_record(
 pub(super) struct RangeCollector {
     pub(super) result: RangeResult,
     max_items: usize,
-    left_bytes: usize,
+    remaining_bytes: usize,
 }
 
 impl RangeCollector {
     pub(super) fn new(query: &RangeQuery, max_bytes: usize) -> RangeCollector {
         let limit = if query.limit == 0 { usize::MAX } else { query.limit as usize };
         let max_items = limit.min(MAX_RANGE_ITEMS);
-        RangeCollector { result: RangeResult::default(), max_items, left_bytes: max_bytes }
+        RangeCollector { result: RangeResult::default(), max_items, remaining_bytes: max_bytes }
     }
 
-    /// Adds an item, or notes that there are more; false: that is all.
+    /// Adds an item and returns true, or sets `more` and returns false if the result is full.
     pub(super) fn add(&mut self, key: &Bytes, record: &Arc<Record>) -> bool {
         let bytes = key.len() + record.size_bytes();
-        let fits = bytes <= self.left_bytes || self.result.items.is_empty();
+        let fits = bytes <= self.remaining_bytes || self.result.items.is_empty();
         if self.result.items.len() >= self.max_items || !fits {
             self.result.more = true;
             return false;
         }
-        self.left_bytes = self.left_bytes.saturating_sub(bytes);
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes);
         self.result.items.push((key.clone(), Arc::clone(record)));
         true
     }

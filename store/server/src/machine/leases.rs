@@ -1,8 +1,8 @@
-//! Leases: a time to live by log time, and the keys and locks that end with it.
+//! Leases: a time to live in log time, with attached keys and locks.
 //!
-//! Log time moves only with commands in the log, so all replicas see a lease end at the same entry. It never runs faster than
-//! real time (`server/log_clock.rs`): whoever has had the answer to a grant or a renewal may rely on the lease until its time to
-//! live after he *sent* the request, by his own clock.
+//! Log time advances only with commands in the log, so a lease expires at the same entry on all replicas. It never runs
+//! faster than real time (`server/log_clock.rs`), so a client may rely on a granted or renewed lease for its time to
+//! live, counted on its own clock from when it *sent* the request.
 
 use imbl::{OrdMap, OrdSet};
 
@@ -10,7 +10,6 @@ use bytes::Bytes;
 
 use super::LeaseId;
 
-/// A lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lease {
     pub(super) ttl_ms: u64,
@@ -19,7 +18,7 @@ pub(super) struct Lease {
     pub(super) locks: OrdSet<Bytes>,
 }
 
-/// All leases. Costs: O(log leases) each.
+/// All leases. Operations are O(log leases).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Leases {
     by_id: OrdMap<LeaseId, Lease>,
@@ -46,13 +45,13 @@ impl Leases {
         self.last
     }
 
-    /// Takes over a lease without keys and locks.
+    /// Inserts a lease without keys or locks.
     pub(super) fn restore(&mut self, id: LeaseId, ttl_ms: u64, expires_ms: u64) {
         self.by_id.insert(id, Lease { ttl_ms, expires_ms, keys: OrdSet::new(), locks: OrdSet::new() });
         self.by_expiry.insert((expires_ms, id));
     }
 
-    /// The lease granted last.
+    /// Returns the id of the last granted lease.
     pub(super) fn last(&self) -> LeaseId {
         self.last
     }
@@ -65,7 +64,7 @@ impl Leases {
         self.by_id.iter()
     }
 
-    /// Its time to live, which begins again; `None`: there is no such lease.
+    /// Restarts a lease's time to live and returns it, or `None` for an unknown lease.
     pub(super) fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<u64> {
         let lease = self.by_id.get_mut(&id)?;
         self.by_expiry.remove(&(lease.expires_ms, id));
@@ -74,24 +73,23 @@ impl Leases {
         Some(lease.ttl_ms)
     }
 
-    /// Takes it out.
     pub(super) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
         let lease = self.by_id.remove(&id)?;
         self.by_expiry.remove(&(lease.expires_ms, id));
         Some(lease)
     }
 
-    /// The one that expires first, and when.
+    /// Returns the earliest expiry time and its lease.
     pub(super) fn first_to_expire(&self) -> Option<(u64, LeaseId)> {
         self.by_expiry.get_min().copied()
     }
 
-    /// The first to have expired at `now_ms`.
+    /// Returns the earliest lease that has expired at `now_ms`.
     pub(super) fn expired(&self, now_ms: u64) -> Option<LeaseId> {
         self.first_to_expire().filter(|(expires_ms, _)| *expires_ms <= now_ms).map(|(_, id)| id)
     }
 
-    /// A key's lease is another one now.
+    /// Moves `key` from one lease to another.
     pub(super) fn reattach(&mut self, key: &Bytes, from: Option<LeaseId>, to: Option<LeaseId>) {
         if from == to {
             return;

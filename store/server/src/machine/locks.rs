@@ -1,11 +1,11 @@
-//! Locks: each is held by a lease, so that it is free when its holder is gone, and each acquisition has a fencing token.
+//! Locks. Each is held by a lease, so that it is released when its holder dies, and each acquisition has a fencing
+//! token.
 //!
-//! That a lease has not ended yet is known here only, not where its holder is: a holder that was paused may believe that it
-//! still has the lock. So a lock by itself excludes nobody. What does is the token: a write of the holder is a transaction
-//! with the condition [`super::Condition::LockHeld`], which is checked where the write takes effect; another system that the
-//! holder writes to must refuse a token that is lower than the highest one it has seen.
+//! A lock alone does not give mutual exclusion: a paused holder may not know that its lease has expired. The token
+//! does. The holder writes in a transaction with the condition [`super::Condition::LockHeld`], and an external system
+//! must refuse any token lower than the highest that it has seen.
 //!
-//! There is no queue: a lock is taken or it is busy. Who wants to wait tries again, or watches a key that the holder deletes.
+//! There is no wait queue. A client retries a busy lock, or watches a key that the holder deletes.
 
 use bytes::Bytes;
 use imbl::OrdMap;
@@ -28,7 +28,7 @@ impl Locks {
         self.held.get(name).copied()
     }
 
-    /// Gives a lock to a lease; the error is who has it.
+    /// Acquires a lock for `lease`. The error is the current holder.
     pub(super) fn acquire(&mut self, name: &Bytes, lease: LeaseId) -> Result<LockToken, LockHolder> {
         match self.holder(name) {
             Some(holder) if holder.lease == lease => Ok(holder.token),
@@ -41,14 +41,14 @@ impl Locks {
         }
     }
 
-    /// Frees a lock that this acquisition holds; who had it then.
+    /// Releases a lock if `token` holds it, and returns the former holder.
     pub(super) fn release(&mut self, name: &[u8], token: LockToken) -> Option<LockHolder> {
         let holder = self.holder(name).filter(|holder| holder.token == token)?;
         self.free(name);
         Some(holder)
     }
 
-    /// The token given out last.
+    /// Returns the last issued token.
     pub(super) fn last(&self) -> LockToken {
         self.last_token
     }
@@ -57,7 +57,7 @@ impl Locks {
         self.held.iter()
     }
 
-    /// Takes over a lock that is not held yet.
+    /// Inserts a lock, which must be free.
     pub(super) fn restore(&mut self, name: Bytes, holder: LockHolder) {
         self.held.insert(name, holder);
     }
@@ -66,7 +66,7 @@ impl Locks {
         self.last_token = last;
     }
 
-    /// Frees a lock, whoever has it.
+    /// Releases a lock regardless of its holder.
     pub(super) fn free(&mut self, name: &[u8]) {
         self.held.remove(name);
     }

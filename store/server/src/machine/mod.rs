@@ -1,20 +1,20 @@
-//! The replicated state machine: keys in all their versions, transactions, leases, locks, client sessions, and a digest that
-//! grows with every applied entry. What it promises to clients is in `store/server/README.md`.
+//! The replicated state machine: multi-version keys, transactions, leases, locks, client sessions and a rolling digest.
+//! `store/server/README.md` describes its guarantees.
 //!
-//! [`Machine::apply`] is a function of the state and the entry alone: no clock, no randomness, no node id, no hash order.
-//! Two nodes that have applied the same entries therefore have the same state, and [`Machine::digest`] shows it: the
-//! digest at an index covers every entry up to it, *every outcome and every change*, so it differs from there on as soon as two
-//! nodes have applied different entries or have come to different results.
+//! [`Machine::apply`] depends only on the state and the entry: no clock, randomness, node id or hash order. Nodes that
+//! have applied the same entries therefore have the same state. [`Machine::digest`] verifies this: it covers every
+//! entry, outcome and change up to an index, so it differs from the first divergence on.
 //!
-//! - [`command`]: what stands in the log; [`outcome`]: what it comes to;
-//! - `state`: what each command does; `keys`, `leases`, `locks`, [`sessions`]: the parts of the state;
-//! - [`transaction`]: transactions, and when an interactive one is refused;
-//! - [`query`]: reading; what changed since a revision;
-//! - [`snapshot`]: the whole as bytes.
+//! - [`command`], [`outcome`]: log commands and their results
+//! - `state`: command execution; `keys`, `leases`, `locks` and [`sessions`] are the parts of the state
+//! - [`transaction`]: transactions and conflict detection
+//! - [`query`]: reads and change feeds
+//! - [`snapshot`]: the snapshot encoding
 //!
-//! It lives in memory and is rebuilt from the newest snapshot and the log after a restart (`docs/decisions/005-state-in-memory.md`).
-//! Its maps are persistent: [`Machine::snapshot`] is O(1), and what changes afterwards is copied path by path.
-//! Costs: O(log n) per changed key, with n keys, versions and sessions.
+//! The state lives in memory, and is rebuilt from the newest snapshot and the log after a restart
+//! (`docs/decisions/005-state-in-memory.md`). Its maps are persistent, so [`Machine::snapshot`] is O(1).
+//!
+//! Complexity: O(log n) per changed key, with n keys, versions and sessions.
 
 pub mod command;
 mod digest;
@@ -43,26 +43,26 @@ pub use outcome::{
 pub use query::{ChangeBatch, Found, Query, Reading};
 pub use sessions::SessionLimits;
 pub use snapshot::MachineSnapshot;
-pub use state::Surroundings;
+pub use state::LocalContext;
 
 use crate::api::limits::MAX_TRANSACTION_BYTES;
 use digest::Digests;
 use state::{Setting, State};
 
-/// The bounds of a state machine. They are part of its definition: all nodes of a cluster must have the same.
+/// The limits of a state machine. They affect outcomes, so they must be equal on all nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct MachineOptions {
-    /// What is remembered of clients.
+    /// Limits on client sessions.
     pub sessions: SessionLimits,
-    /// How many of the latest digests are kept for questions. Not part of the replicated state.
+    /// Number of recent digests to retain. Not part of the replicated state.
     pub kept_digests: usize,
-    /// Older revisions than this many are compacted without being asked.
+    /// Number of revisions to retain; older ones are compacted automatically.
     pub retained_revisions: u64,
-    /// Older revisions are compacted, too, as far as what is kept of the states before the latest has more bytes than this.
+    /// Old revisions are also compacted when the history exceeds this size.
     pub max_history_bytes: u64,
-    /// Most bytes in all that one transaction writes, and in what a transaction or a range reads.
+    /// Maximum bytes that a transaction writes, and that a transaction or range reads.
     pub max_transaction_bytes: usize,
-    /// Most leases at a time.
+    /// Maximum live leases.
     pub max_leases: usize,
 }
 
@@ -88,22 +88,25 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// An empty one, as before the first entry.
+    /// Creates an empty state machine.
     pub fn new(options: MachineOptions, defects: Defects) -> Machine {
         Machine {
             state: State::default(),
-            setting: Setting { options, defects, surroundings: Surroundings::default() },
+            setting: Setting { options, defects, context: LocalContext::default() },
             digests: Digests::new(LogIndex(0), 0, options.kept_digests),
         }
     }
 
-    /// Tells what the replica knows besides the log, for the defects that look at it.
-    pub fn set_surroundings(&mut self, surroundings: Surroundings) {
-        self.setting.surroundings = surroundings;
+    /// Sets the replica-local context, which only defects use.
+    pub fn set_local_context(&mut self, context: LocalContext) {
+        self.setting.context = context;
     }
 
-    /// Applies the next entry. `None` if it carries no client's command. Panics if it is not the next one: an entry skipped or applied
-    /// twice is the divergence that all of Raft is there to prevent, and going on would hide it.
+    /// Applies the next entry. Returns `None` if it contains no client command.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `entry` is not the next one. Continuing would hide a divergence between replicas.
     pub fn apply(&mut self, entry: &Entry) -> Option<Outcome> {
         assert_eq!(entry.index, self.state.applied.next(), "entries are applied in order, each once");
         self.state.applied = entry.index;
@@ -116,37 +119,37 @@ impl Machine {
         outcome
     }
 
-    /// The latest value of `key` in the applied state.
+    /// Returns the latest value of `key`.
     pub fn get(&self, key: &[u8]) -> Option<&Bytes> {
         self.state.keys.get(key).map(|record| &record.value)
     }
 
-    /// The latest state of the keys.
+    /// Returns the latest revision.
     pub fn revision(&self) -> Revision {
         self.state.keys.revision()
     }
 
-    /// Log time: the largest stamp applied, in milliseconds.
+    /// Returns the log time: the largest timestamp applied.
     pub fn time_ms(&self) -> u64 {
         self.state.time_ms
     }
 
-    /// When, in log time, the next lease expires, and which.
+    /// Returns the earliest lease expiry in log time, and its lease.
     pub fn next_expiry(&self) -> Option<(u64, LeaseId)> {
         self.state.leases.first_to_expire()
     }
 
-    /// Index of the last entry applied.
+    /// Returns the index of the last applied entry.
     pub fn applied(&self) -> LogIndex {
         self.state.applied
     }
 
-    /// The digest of everything applied up to and including `index`; `None` if that is in the future or forgotten.
+    /// Returns the digest up to and including `index`, or `None` if that is not applied yet or no longer retained.
     pub fn digest(&self, index: LogIndex) -> Option<u64> {
         self.digests.at(index)
     }
 
-    /// How many keys exist.
+    /// Returns the number of existing keys.
     pub fn key_count(&self) -> usize {
         self.state.keys.len()
     }

@@ -1,4 +1,4 @@
-//! What commands and reads come to. Outcomes are kept in sessions and covered by the digest.
+//! Results of commands and reads. Outcomes are stored in sessions and covered by the digest.
 
 use std::sync::Arc;
 
@@ -8,169 +8,169 @@ use serde::{Deserialize, Serialize};
 
 use super::{LeaseId, LockToken, Revision};
 
-/// What applying a command came to.
+/// The outcome of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It was carried out.
+    /// The command was executed.
     Done(Written),
-    /// Not carried out: the session is not known (any more).
+    /// Not executed: the session is unknown or has expired.
     SessionExpired,
-    /// Not carried out: a later operation of the session has been.
+    /// Not executed: a later operation of the session already was.
     SequencePassed,
-    /// Not carried out: the command cannot be decoded.
+    /// Not executed: the command cannot be decoded.
     Malformed,
-    /// Not carried out: the session is new, and as many are remembered as may be.
+    /// Not executed: the session is new and the session table is full.
     TooManySessions,
 }
 
-/// How a write ended that was carried out, whether it has changed anything or not.
+/// The result of an executed write, whether or not it changed anything.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// Where in the log; 0: the node answered without knowing it (a defect).
+    /// The write's log index. 0 if a defect replied without knowing it.
     pub index: LogIndex,
-    /// The state of the keys after it; the one that it made, if it changed any.
+    /// The revision after the write.
     pub revision: Revision,
-    /// What it came to.
+    /// The operation's result.
     pub done: Done,
 }
 
-/// What a command that was carried out came to.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// The result of an executed operation.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
-    /// A step on its own.
+    /// The result of a single step.
     Step(StepResult),
-    /// A transaction was carried out, with a result for each step of the list that its conditions have chosen.
+    /// The transaction was executed. `held` tells which branch ran, and `results` has one item per step.
     Transaction { held: bool, results: Vec<StepResult> },
-    /// A transaction has changed nothing, because this step of that list, from 0, cannot be done.
+    /// The transaction changed nothing, because the step at zero-based position `step` failed.
     Aborted { held: bool, step: u32, problem: StepProblem },
-    /// An interactive transaction has taken effect.
+    /// The interactive transaction committed.
     Committed,
-    /// An interactive transaction has changed nothing: another one has changed `key` before, at `revision`.
+    /// The interactive transaction aborted, because another one changed `key` at `revision`.
     Conflict { key: Bytes, revision: Revision },
-    /// Nothing has changed: the state that the command names is not there.
+    /// No change: the command's revision is not available.
     Revision(RevisionProblem),
-    /// The states before `first` are forgotten.
+    /// The history before `first` is compacted.
     Compacted { first: Revision },
-    /// There is a new lease.
+    /// The lease was granted.
     LeaseGranted { lease: LeaseId },
-    /// The lease lasts for this time from now on, in log time.
+    /// The lease now lasts for another `ttl_ms` of log time.
     LeaseRenewed { ttl_ms: u64 },
-    /// The lease has ended, with its keys and locks.
+    /// The lease was revoked, along with its keys and locks.
     LeaseRevoked,
-    /// Nothing has changed: there is no such lease (any more).
+    /// No change: the lease is unknown or has expired.
     LeaseUnknown,
-    /// Nothing has changed: there are as many leases as there may be.
+    /// No change: the lease limit is reached.
     TooManyLeases,
-    /// The lock is the lease's.
+    /// The lease holds the lock.
     LockAcquired { token: LockToken },
-    /// Nothing has changed: the lock is another's.
+    /// No change: another lease holds the lock.
     LockBusy { holder: LockHolder },
-    /// The lock is free.
+    /// The lock was released.
     LockReleased,
-    /// Nothing has changed: that acquisition does not hold the lock (any more).
+    /// No change: the token does not hold the lock.
     LockNotHeld,
 }
 
-/// What a step came to.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// The result of a step.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepResult {
-    /// A read.
+    /// The record of a key, if it exists.
     Value(Option<Arc<Record>>),
-    /// A read of several keys.
+    /// The result of a range read.
     Range(RangeResult),
-    /// The key is set.
+    /// The key was set.
     Put,
-    /// The key had the expected value and has the new one.
+    /// The compare-and-set succeeded.
     Swapped,
-    /// The key had `actual`, which was not expected; nothing has changed.
+    /// The compare-and-set failed, because the value was `actual`.
     NotSwapped { actual: Option<Bytes> },
-    /// The key does not exist now; whether it did.
+    /// The key was deleted, if it existed.
     Deleted { existed: bool },
-    /// The value is so long now.
+    /// The new length of the value.
     Appended { length_bytes: u64 },
-    /// The number is this now.
+    /// The new value of the number.
     Incremented { value: i64 },
-    /// It cannot be done; nothing has changed.
+    /// The step failed and changed nothing.
     Problem(StepProblem),
 }
 
-/// Why a step cannot be done.
+/// The reason why a step failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepProblem {
-    /// The value is not a number in decimal ASCII that fits into 64 bits with a sign.
+    /// The value is not a decimal `i64`.
     NotANumber,
-    /// The sum would not fit into 64 bits with a sign.
+    /// The sum would overflow an `i64`.
     Overflow,
-    /// All that the transaction has read is more than it may be.
+    /// The transaction's reads exceed the size limit.
     ResultTooLarge,
-    /// All that the transaction would write is more than it may be.
+    /// The transaction's writes exceed the size limit.
     WritesTooLarge,
-    /// There is no such lease (any more).
+    /// The lease is unknown or has expired.
     LeaseUnknown,
 }
 
-/// Why a state cannot be read.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// The reason why a revision cannot be read.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RevisionProblem {
-    /// It was compacted; `first` is the first one that can be read.
+    /// It is compacted; `first` is the oldest readable revision.
     Compacted { first: Revision },
-    /// It is not there yet.
+    /// It does not exist yet.
     Future { current: Revision },
 }
 
-/// About what a record takes besides its value.
+/// Estimated size of a record, excluding its value.
 pub(crate) const RECORD_BYTES: usize = 64;
 
-/// A value and where it comes from.
+/// A value with its metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The value.
     pub value: Bytes,
-    /// The revision at which the key began to exist.
+    /// The revision that created the key.
     pub created: Revision,
-    /// The revision that gave it this value.
+    /// The revision that wrote this value.
     pub modified: Revision,
-    /// How many revisions have changed it since it began to exist, that one included.
+    /// The number of writes to the key since it was created, starting at 1.
     pub version: u64,
-    /// The lease that it ends with.
+    /// The attached lease.
     pub lease: Option<LeaseId>,
-    /// The log time at which it got this value.
+    /// The log time of the write.
     pub modified_ms: u64,
 }
 
-/// Some of the keys of a range, in order.
+/// A prefix of the keys in a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeResult {
-    /// The keys with what they have.
+    /// The keys and their records, in order.
     pub items: Vec<(Bytes, Arc<Record>)>,
-    /// There are further keys in the range: the limit, or the most that a result may be, was reached.
+    /// Whether an item or size limit cut the result short.
     pub more: bool,
 }
 
-/// Who has a lock.
+/// The holder of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockHolder {
-    /// The lease that it ends with.
+    /// The lease that holds the lock.
     pub lease: LeaseId,
     /// The acquisition's token.
     pub token: LockToken,
 }
 
 impl Record {
-    /// About what it takes in memory.
+    /// Estimates the size in memory.
     pub(super) fn size_bytes(&self) -> usize {
         self.value.len() + RECORD_BYTES
     }
 }
 
 impl StepResult {
-    /// About what it takes in memory.
+    /// Estimates the size in memory.
     pub(super) fn size_bytes(&self) -> usize {
         match self {
             StepResult::Value(record) => record.as_ref().map_or(8, |record| record.size_bytes()),

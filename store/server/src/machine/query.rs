@@ -1,4 +1,4 @@
-//! Reading the applied state: keys, and what changed since a revision.
+//! Reads of the applied state, and the change feed for watches.
 
 use std::sync::Arc;
 
@@ -10,55 +10,56 @@ use super::keys::RevisionChanges;
 use super::outcome::{RECORD_BYTES, RangeResult, Record, RevisionProblem};
 use super::{Machine, RangeQuery, Revision};
 
-/// Something to be read, in the latest state or in that of a revision.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// A read, at a given revision or the latest one.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// Nothing but where the state is: how an interactive transaction begins.
+    /// Reads only the current revision. An interactive transaction begins with this.
     Revision,
-    /// A key.
+    /// Reads a key.
     Get { key: Bytes, revision: Option<Revision> },
-    /// Keys in order.
+    /// Reads a range of keys in order.
     Range { range: RangeQuery, revision: Option<Revision> },
 }
 
-/// What was read, and in which state.
+/// The result of a query, with the state machine's position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
     /// Index of the last entry applied.
     pub applied: LogIndex,
-    /// The latest state, also if an older one was read.
+    /// The latest revision, even if an older one was read.
     pub revision: Revision,
-    /// The first state that can be read.
+    /// The oldest readable revision.
     pub compacted: Revision,
-    /// What was read.
+    /// The data read.
     pub found: Found,
 }
 
-/// What was read.
+/// The data returned by a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Found {
-    /// Nothing was asked for.
+    /// The result of [`Query::Revision`], which has no data.
     Revision,
-    /// A key; `None`: it does not exist.
+    /// The record of a key, if it exists.
     Value(Option<Arc<Record>>),
-    /// Keys.
+    /// The keys of a range.
     Range(RangeResult),
-    /// The state asked for cannot be read.
+    /// The requested revision cannot be read.
     Problem(RevisionProblem),
 }
 
-/// Some of what changed since a revision.
+/// A batch of the change feed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeBatch {
-    /// In order; revisions that changed nothing of interest are left out.
+    /// The revisions that changed the range, in order.
     pub revisions: Vec<RevisionChanges>,
-    /// Everything up to and including this revision has been looked at.
+    /// The batch is complete up to and including this revision.
     pub through: Revision,
 }
 
 impl Machine {
-    /// Reads something. O(log n), and O(items) for a range; of an earlier state, O(keys that are or were in the range).
+    /// Runs a query in O(log n), plus O(items) for a range. A range at an old revision costs O(keys that are or were in
+    /// it).
     pub fn read(&self, query: &Query) -> Reading {
         let keys = &self.state.keys;
         let readable = |asked: &Option<Revision>| {
@@ -81,9 +82,10 @@ impl Machine {
         Reading { applied: self.state.applied, revision, compacted, found }
     }
 
-    /// What the revisions from `from` on changed in `range`, in order, each change once and all of a revision together: as
-    /// many as `max_bytes` of keys and values allow, though at least one revision, and of at most `max_revisions` looked at. The
-    /// error, if revisions from `from` on are compacted, is the first that is not.
+    /// Returns the changes in `range` from revision `from` on, in order and in whole revisions.
+    ///
+    /// Scans at most `max_revisions`, and returns at most `max_bytes` of keys and values unless the first revision
+    /// alone is larger. If `from` is compacted, the error is the oldest available revision.
     pub fn changes(
         &self,
         from: Revision,
@@ -92,7 +94,7 @@ impl Machine {
         max_bytes: usize,
     ) -> Result<ChangeBatch, Revision> {
         let keys = &self.state.keys;
-        // The state at the mark can be read, but what led to it is forgotten.
+        // The revision at the mark is readable, but its changes are gone.
         let first = keys.compacted().next();
         if from < first && keys.compacted() > Revision(0) {
             return Err(first);

@@ -1,36 +1,36 @@
-//! Client sessions: why an operation that was sent twice is carried out once (thesis 6.3).
+//! Client sessions, which deduplicate retried writes (thesis 6.3).
 //!
-//! Each write carries its session and its number in it. A client has one operation at a time, so it is enough to keep the
-//! last number and its outcome: the same number again is a retry and gets the kept outcome; a lower one is a late
-//! duplicate of an operation that the client has done with, and is refused.
+//! Each write carries a session id and a sequence number. A client runs one operation at a time, so the last number and
+//! its outcome suffice: the same number is a retry and gets the stored outcome; a lower one is a late duplicate and is
+//! refused.
 //!
-//! # Why a session needs no opening
+//! # Implicit session creation
 //!
-//! The client draws the id at random from 2^128, so two sessions never collide, and the first write of a session opens it.
-//! What the thesis gets from opening a session through the log is that a *forgotten* session is told from a *new* one; here
-//! the client says which it is. As soon as it has had one reply that proves that the cluster knows the session, it marks its
-//! writes `established`, and an established write of an unknown session is refused rather than carried out a second time.
+//! Session ids are 128 random bits, so they do not collide, and the first write creates the session. The thesis
+//! registers sessions through the log to distinguish an *expired* session from a *new* one. Here the client makes the
+//! distinction: once a reply has proved that the cluster knows the session, it marks its writes as `established`. An
+//! established write of an unknown session is refused instead of being executed again.
 //!
-//! # Forgetting
+//! # Eviction
 //!
-//! Forgetting an *established* session is always safe: its writes are refused from then on. Forgetting one that is not would have
-//! a retry of its first write, on its way just then, carried out a second time. So:
+//! Evicting an *established* session is always safe, because its later writes are refused. Evicting any other session
+//! could execute an in-flight retry of its first write twice. Therefore:
 //!
-//! - a session that was not used for [`SessionLimits::ttl_ms`] of log time is forgotten, if it is established or that is not less than
-//!   [`SessionLimits::first_write_ms`]; any other one after that time;
-//! - a new session beyond the most sessions takes the place of the one used least recently among those that are established or
-//!   were not used for [`SessionLimits::first_write_ms`]; if there is none, it is refused ([`Outcome::TooManySessions`]), definitely.
+//! - An established session expires after [`SessionLimits::ttl_ms`] of idle log time. Any other session expires after
+//!   that or [`SessionLimits::first_write_ms`], whichever is longer.
+//! - If the table is full, a new session evicts the least recently used one that is established or has been idle for
+//!   [`SessionLimits::first_write_ms`]. If there is none, it is refused definitely ([`Outcome::TooManySessions`]).
 //!
-//! All of this goes by the log, the same on every node; a node's own clock would not be.
+//! Both rules use log time, so all nodes decide alike.
 //!
-//! **A write is never carried out twice** if no two attempts of a session's first write are applied further apart than
-//! `first_write_ms` of log time. For the first of them makes the session known, it can be forgotten only by these two rules,
-//! and the second attempt finds it. Log time never runs faster than real time (`server/log_clock.rs`), and a
-//! client's attempts end with its operation's deadline: so this fails only if an operation lasts longer than that (ten minutes), or
-//! the network keeps a request for as long. The rest is the rule for established sessions, which has no exception. The property
-//! test is `machine/tests/sessions.rs`.
+//! **No write is executed twice**, provided that no two attempts of a session's first write are applied more than
+//! `first_write_ms` of log time apart. The first attempt creates the session, and neither rule evicts it before the
+//! second arrives. Log time never runs faster than real time (`server/log_clock.rs`), and attempts stop at the
+//! operation's deadline, so the assumption fails only if an operation lasts, or the network delays a request, for more
+//! than ten minutes. Later writes are established and need no assumption. `machine/tests/sessions.rs` has the property
+//! test.
 //!
-//! Costs: O(log sessions) each.
+//! Complexity: O(log sessions) per operation.
 
 use std::cmp::Ordering;
 
@@ -40,42 +40,42 @@ use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Placement, SessionId};
 
-/// What is remembered of a session; part of the format of snapshots.
+/// The state of a session. Part of the snapshot format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Session {
     sequence: u64,
     outcome: Outcome,
     used: LogIndex,
     used_ms: u64,
-    /// A write has said that the client knows that the cluster knows the session.
+    /// Whether any of its writes was marked as established.
     established: bool,
 }
 
-/// How much is remembered.
+/// Limits on client sessions.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionLimits {
-    /// Most sessions; at least one is kept.
+    /// Maximum sessions; at least one is kept.
     pub count: usize,
-    /// How long a session lasts that is not used, in log time.
+    /// Idle log time after which a session expires.
     pub ttl_ms: u64,
-    /// How long a session lasts that is not used and not established, in log time, whatever there is besides.
+    /// Minimum idle log time before a session that is not established may be evicted.
     pub first_write_ms: u64,
 }
 
-/// All sessions of the cluster. Cloning is O(1): the copies share what they have in common.
+/// The session table. Cloning is O(1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sessions {
     by_id: OrdMap<SessionId, Session>,
-    /// From least to most recently used. No two were used at the same index.
+    /// Ordered from least to most recently used. No two sessions share an index.
     by_use: OrdMap<LogIndex, SessionId>,
-    /// Those of them that are established.
+    /// The keys in `by_use` of the established sessions.
     established: OrdSet<LogIndex>,
 }
 
 impl Sessions {
-    /// What a write with this placement comes to without being carried out, at log time `now_ms`: the outcome that it had, or why it
-    /// is refused. `None`: it is new. Makes room for a new session.
-    pub(super) fn known(
+    /// Returns the stored outcome of a duplicate write, or the reason to refuse it. Returns `None` if the write should
+    /// be executed, after making room for its session if that is new.
+    pub(super) fn deduplicate(
         &mut self,
         placement: &Placement,
         limits: &SessionLimits,
@@ -92,9 +92,9 @@ impl Sessions {
         }
     }
 
-    /// Remembers the outcome of a write that was carried out at `index` and log time `now_ms`.
+    /// Stores the outcome of a write executed at `index` and log time `now_ms`.
     pub(super) fn record(&mut self, placement: &Placement, outcome: Outcome, index: LogIndex, now_ms: u64) {
-        let before = self.forget(placement.session);
+        let before = self.remove(placement.session);
         let established = placement.established || before.is_some_and(|session| session.established);
         let sequence = placement.sequence;
         self.restore(
@@ -105,40 +105,39 @@ impl Sessions {
 
     /// Marks a session as used at `index`.
     pub(super) fn touch(&mut self, id: SessionId, index: LogIndex, now_ms: u64) {
-        if let Some(session) = self.forget(id) {
+        if let Some(session) = self.remove(id) {
             self.restore(id, Session { used: index, used_ms: now_ms, ..session });
         }
     }
 
-    /// Forgets what has expired at `now_ms`.
-    pub(super) fn limit(&mut self, limits: &SessionLimits, now_ms: u64) {
+    /// Evicts the sessions that have expired at `now_ms`.
+    pub(super) fn expire(&mut self, limits: &SessionLimits, now_ms: u64) {
         let any_ms = limits.ttl_ms.max(limits.first_write_ms);
-        while let Some(id) = self.least_recent().filter(|id| self.is_unused_for(*id, any_ms, now_ms)) {
-            self.forget(id);
+        while let Some(id) = self.lru().filter(|id| self.is_unused_for(*id, any_ms, now_ms)) {
+            self.remove(id);
         }
         while let Some(id) =
-            self.least_recent_established().filter(|id| self.is_unused_for(*id, limits.ttl_ms, now_ms))
+            self.lru_established().filter(|id| self.is_unused_for(*id, limits.ttl_ms, now_ms))
         {
-            self.forget(id);
+            self.remove(id);
         }
     }
 
-    /// Makes room for one more session; false: there is none.
+    /// Makes room for one more session, and returns whether that was possible.
     fn make_room(&mut self, limits: &SessionLimits, now_ms: u64) -> bool {
         while self.len() >= limits.count.max(1) {
-            let oldest =
-                self.least_recent().filter(|id| self.is_unused_for(*id, limits.first_write_ms, now_ms));
-            let Some(id) = oldest.or_else(|| self.least_recent_established()) else { return false };
-            self.forget(id);
+            let oldest = self.lru().filter(|id| self.is_unused_for(*id, limits.first_write_ms, now_ms));
+            let Some(id) = oldest.or_else(|| self.lru_established()) else { return false };
+            self.remove(id);
         }
         true
     }
 
-    fn least_recent(&self) -> Option<SessionId> {
+    fn lru(&self) -> Option<SessionId> {
         self.by_use.get_min().map(|(_, id)| *id)
     }
 
-    fn least_recent_established(&self) -> Option<SessionId> {
+    fn lru_established(&self) -> Option<SessionId> {
         self.by_use.get(self.established.get_min()?).copied()
     }
 
@@ -146,19 +145,19 @@ impl Sessions {
         self.by_id.get(&id).is_some_and(|session| session.used_ms.saturating_add(duration_ms) <= now_ms)
     }
 
-    fn forget(&mut self, id: SessionId) -> Option<Session> {
+    fn remove(&mut self, id: SessionId) -> Option<Session> {
         let session = self.by_id.remove(&id)?;
         self.by_use.remove(&session.used);
         self.established.remove(&session.used);
         Some(session)
     }
 
-    /// All of them, in the order of their ids, for a snapshot.
+    /// Iterates over the sessions, sorted by id.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&SessionId, &Session)> {
         self.by_id.iter()
     }
 
-    /// Takes over a session that is not there.
+    /// Inserts a session, which must be new.
     pub(super) fn restore(&mut self, id: SessionId, session: Session) {
         self.by_use.insert(session.used, id);
         if session.established {

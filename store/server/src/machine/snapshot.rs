@@ -1,18 +1,17 @@
-//! Snapshots of the state machine: a frozen copy that costs nothing to make, written and read as a sequence of records.
+//! State machine snapshots: an O(1) copy, serialized as a sequence of records.
 //!
-//! Writing happens beside the running state machine, on another thread, record by record: no copy of the whole is ever in
-//! memory. The bytes are a function of the state alone, so replicas with equal states have equal snapshots.
+//! Another thread writes the copy record by record while the machine keeps running, so the encoding is never in memory
+//! as a whole. The bytes depend only on the state, so equal replicas produce equal snapshots.
 //!
 //! ```text
 //! { record length u32, little-endian │ record in postcard } …     Head, then leases, keys, versions, changes, locks and
 //!                                                                 sessions, each in its order, then End
 //! ```
 //!
-//! Where the state stands in the log is *not* in these bytes: it belongs to whoever keeps them (the head of a snapshot file,
-//! the message that carries it), once. What follows from the rest (which keys a lease has, what expires first) is not in
-//! them either.
+//! The log position is *not* part of these bytes; the file header or the InstallSnapshot message carries it. Derived
+//! indexes, such as the keys of a lease and the expiry order, are rebuilt on restore.
 //!
-//! Complexity: O(1) to freeze, O(n) to write and O(n log n) to read, with n keys, versions and sessions.
+//! Complexity: O(1) to copy, O(n) to write and O(n log n) to read, with n keys, versions and sessions.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -29,10 +28,10 @@ use super::{LeaseId, LockHolder, LockToken, Machine, MachineOptions, Revision, S
 
 /// The version of the records.
 const FORMAT_VERSION: u32 = 3;
-/// Longer records than this are nonsense: a kept outcome and the keys of a revision with their lengths are far below it.
+/// Longer records are rejected as corrupt. Stored outcomes and the key lists of revisions are far smaller.
 const MAX_RECORD_BYTES: u32 = 16 * 1024 * 1024;
 
-/// The state as it was after some entry. Cloning is O(1).
+/// An immutable copy of the state. Cloning is O(1).
 #[derive(Clone, Debug)]
 pub struct MachineSnapshot {
     state: State,
@@ -58,18 +57,18 @@ enum Record {
     Changed { revision: Revision, keys: Vec<Bytes> },
     Lock { name: Bytes, holder: LockHolder },
     Session { id: SessionId, session: Session },
-    PutOff { key: Bytes, value: Option<NewValue> },
+    Deferred { key: Bytes, value: Option<NewValue> },
     End { records: u64 },
 }
 
 impl Machine {
-    /// The state as it is now, frozen. O(1): it shares everything with the machine, which copies what it changes.
+    /// Returns a copy of the current state in O(1), by structural sharing.
     pub fn snapshot(&self) -> MachineSnapshot {
         MachineSnapshot { state: self.state.clone(), digest: self.digests.last() }
     }
 
-    /// The state machine that stood at `applied` when its snapshot was written to `source`, which must hold exactly one snapshot of
-    /// this version.
+    /// Restores the machine at index `applied` from `source`, which must contain exactly one snapshot in the current
+    /// format.
     pub fn restore(
         source: &mut dyn Read,
         applied: LogIndex,
@@ -95,7 +94,7 @@ impl Machine {
             match records.next()? {
                 Record::End { records: written } if written == before => break,
                 Record::End { .. } | Record::Head(_) => {
-                    return Err(records.malformed("stands in the wrong place"));
+                    return Err(records.malformed("is out of place"));
                 }
                 Record::Session { .. } if defects.has(Defect::DedupLostInSnapshot) => {}
                 record => machine.state.restore_record(record),
@@ -103,7 +102,7 @@ impl Machine {
         }
         match records.source.read(&mut [0])? {
             0 => Ok(machine),
-            _ => Err(records.malformed("is followed by more than an end")),
+            _ => Err(records.malformed("is followed by trailing data")),
         }
     }
 }
@@ -126,22 +125,22 @@ impl State {
                 self.locks.restore(name, holder);
             }
             Record::Session { id, session } => self.sessions.restore(id, session),
-            Record::PutOff { key, value } => {
-                self.put_off.insert(key, value);
+            Record::Deferred { key, value } => {
+                self.deferred.insert(key, value);
             }
         }
     }
 }
 
 impl MachineSnapshot {
-    /// Index of the last entry that it contains.
+    /// Returns the index of the last included entry.
     pub fn applied(&self) -> LogIndex {
         self.state.applied
     }
 
-    /// Writes it. Many small writes: `sink` had better gather them.
+    /// Serializes the snapshot. It makes many small writes, so `sink` should be buffered.
     pub fn write_to(&self, sink: &mut dyn Write) -> io::Result<()> {
-        let State { applied: _, time_ms, keys, leases, locks, sessions, put_off } = &self.state;
+        let State { applied: _, time_ms, keys, leases, locks, sessions, deferred } = &self.state;
         let mut records = 0;
         let mut write = |record: &Record| {
             records += 1;
@@ -173,8 +172,8 @@ impl MachineSnapshot {
         for (id, session) in sessions.iter() {
             write(&Record::Session { id: *id, session: session.clone() })?;
         }
-        for (key, value) in put_off {
-            write(&Record::PutOff { key: key.clone(), value: value.clone() })?;
+        for (key, value) in deferred {
+            write(&Record::Deferred { key: key.clone(), value: value.clone() })?;
         }
         write_record(sink, &Record::End { records })
     }
@@ -202,7 +201,7 @@ impl Records<'_> {
         if length > MAX_RECORD_BYTES {
             return Err(self.malformed(&format!("claims to have {length} bytes")));
         }
-        // No more memory than there are bytes, whatever the length claims.
+        // Allocate only for the bytes that exist, not for the claimed length.
         let mut bytes = Vec::new();
         let read = (&mut *self.source).take(u64::from(length)).read_to_end(&mut bytes)?;
         if read < length as usize {
@@ -211,7 +210,7 @@ impl Records<'_> {
         postcard::from_bytes(&bytes).map_err(|error| self.malformed(&format!("cannot be decoded: {error}")))
     }
 
-    /// The record read last is wrong.
+    /// Returns an error about the last record read.
     fn malformed(&self, detail: &str) -> io::Error {
         io::Error::other(format!("record {} of the snapshot {detail}", self.count))
     }

@@ -1,5 +1,5 @@
-//! The replicated state, and what each command does to it. A function of the state and the log alone; what a replica knows
-//! besides, [`Surroundings`], is looked at by defects only.
+//! The replicated state and command execution. Execution depends only on the state and the log; only defects use
+//! [`LocalContext`].
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects, LogIndex};
@@ -14,57 +14,57 @@ use super::{
     Body, Command, Commit, LeaseId, MachineOptions, Operation, Outcome, Revision, Stamped, Step, Transaction,
 };
 
-/// How many changes are swept for each applied entry; see [`Keys::sweep`]. More than an entry makes, but for transactions.
+/// Changes swept per applied entry; see [`Keys::sweep`]. Only a transaction can add more than this.
 const SWEEP_PER_ENTRY: usize = 64;
 
-/// What a replica knows besides the log. A correct machine never looks at it: replicas would differ.
+/// Replica-local context. A correct machine never uses it, because replicas would diverge.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Surroundings {
+pub struct LocalContext {
     /// The replica's own clock.
     pub clock_ms: u64,
-    /// The entry was proposed by this replica, in this life.
+    /// Whether this incarnation of the replica proposed the entry.
     pub proposed_here: bool,
 }
 
-/// What a machine is told when it is made.
+/// The non-replicated settings of a machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Setting {
     pub(super) options: MachineOptions,
     pub(super) defects: Defects,
-    pub(super) surroundings: Surroundings,
+    pub(super) context: LocalContext,
 }
 
-/// Everything that is replicated. A clone is O(1) and shares everything.
+/// The replicated state. Cloning is O(1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct State {
     pub(super) applied: LogIndex,
-    /// Log time: the largest stamp so far.
+    /// Log time: the largest timestamp so far.
     pub(super) time_ms: u64,
     pub(super) keys: Keys,
     pub(super) leases: Leases,
     pub(super) locks: Locks,
     pub(super) sessions: Sessions,
-    /// Changes that a defect has put off.
-    pub(super) put_off: Writes,
+    /// Writes that the defect `txn-not-atomic` has deferred.
+    pub(super) deferred: Writes,
 }
 
 impl State {
-    /// The clock that expiry goes by: log time, but for a defect.
+    /// Returns the log time, or the replica's own clock if the defect `own_clock` is enabled.
     fn clock_ms(&self, setting: &Setting, own_clock: Defect) -> u64 {
-        if setting.defects.has(own_clock) { setting.surroundings.clock_ms } else { self.time_ms }
+        if setting.defects.has(own_clock) { setting.context.clock_ms } else { self.time_ms }
     }
 
-    /// Applies the command in the entry at `index`; `None`: it is the leader's own.
+    /// Applies the command at `index`. Returns `None` for a tick.
     pub(super) fn apply(&mut self, bytes: &[u8], index: LogIndex, setting: &Setting) -> Option<Outcome> {
         let Ok(Stamped { time_ms, body }) = Stamped::decode(bytes) else {
             return Some(Outcome::Malformed);
         };
         self.time_ms = self.time_ms.max(time_ms);
-        let put_off = std::mem::take(&mut self.put_off);
+        let deferred = std::mem::take(&mut self.deferred);
         self.expire_leases(setting);
-        self.sessions.limit(&setting.options.sessions, self.clock_ms(setting, Defect::DedupExpiryClock));
+        self.sessions.expire(&setting.options.sessions, self.clock_ms(setting, Defect::DedupExpiryClock));
         let outcome = match body {
-            Body::Client(command) => Some(self.once(command, index, setting)),
+            Body::Client(command) => Some(self.execute_once(command, index, setting)),
             Body::Tick { revoked } => {
                 for lease in revoked {
                     self.end_lease(lease, setting);
@@ -72,44 +72,43 @@ impl State {
                 None
             }
         };
-        self.commit(put_off, setting);
+        self.commit(deferred, setting);
         self.compact_old(setting);
         outcome
     }
 
-    /// Carries a command out unless it was before.
-    fn once(&mut self, command: Command, index: LogIndex, setting: &Setting) -> Outcome {
+    /// Executes a command unless it is a duplicate.
+    fn execute_once(&mut self, command: Command, index: LogIndex, setting: &Setting) -> Outcome {
         let now_ms = self.clock_ms(setting, Defect::DedupExpiryClock);
-        let remembers =
-            setting.surroundings.proposed_here || !setting.defects.has(Defect::DedupNotReplicated);
-        match self.sessions.known(&command.placement, &setting.options.sessions, now_ms) {
+        let remembers = setting.context.proposed_here || !setting.defects.has(Defect::DedupNotReplicated);
+        match self.sessions.deduplicate(&command.placement, &setting.options.sessions, now_ms) {
             None => {}
             Some(Outcome::Done(_)) if setting.defects.has(Defect::NoRequestDeduplication) => {}
             Some(Outcome::SessionExpired) if setting.defects.has(Defect::DedupNotReplicated) => {}
-            // A retry of what is already done gets the first answer and changes nothing (thesis 6.3).
+            // A retry gets the original outcome and changes nothing (thesis 6.3).
             Some(outcome @ Outcome::Done(_)) => {
                 self.sessions.touch(command.placement.session, index, now_ms);
                 return outcome;
             }
             Some(refused) => return refused,
         }
-        let done = self.carry_out(command.operation, setting);
+        let done = self.execute(command.operation, setting);
         let outcome = Outcome::Done(Written { index, revision: self.keys.revision(), done });
         if remembers {
             self.sessions.record(&command.placement, outcome.clone(), index, now_ms);
-            self.sessions.limit(&setting.options.sessions, now_ms);
+            self.sessions.expire(&setting.options.sessions, now_ms);
         }
         outcome
     }
 
-    fn carry_out(&mut self, operation: Operation, setting: &Setting) -> Done {
+    fn execute(&mut self, operation: Operation, setting: &Setting) -> Done {
         match operation {
-            Operation::Step(step) => match self.steps(vec![step], setting) {
+            Operation::Step(step) => match self.execute_steps(vec![step], setting) {
                 Ok(mut results) => Done::Step(results.remove(0)),
                 Err((_, problem)) => Done::Step(StepResult::Problem(problem)),
             },
             Operation::Transaction(transaction) => self.transact(transaction, setting),
-            Operation::Commit(commit) => self.end_interactive(commit, setting),
+            Operation::Commit(commit) => self.commit_interactive(commit, setting),
             Operation::Compact { revision } => match self.keys.readable(Some(revision)) {
                 Err(problem @ RevisionProblem::Future { .. }) => Done::Revision(problem),
                 Ok(_) | Err(RevisionProblem::Compacted { .. }) => {
@@ -151,8 +150,12 @@ impl State {
         }
     }
 
-    /// Carries out all steps as one revision, or none of them: the error is the first that cannot be done.
-    fn steps(&mut self, steps: Vec<Step>, setting: &Setting) -> Result<Vec<StepResult>, (u32, StepProblem)> {
+    /// Executes the steps atomically as one revision. The error names the first step that failed.
+    fn execute_steps(
+        &mut self,
+        steps: Vec<Step>,
+        setting: &Setting,
+    ) -> Result<Vec<StepResult>, (u32, StepProblem)> {
         let (results, writes) =
             Overlay::new(&self.keys, &self.leases, setting.options.max_transaction_bytes, self.time_ms)
                 .all(steps)?;
@@ -165,19 +168,19 @@ impl State {
         let held = conditions
             .iter()
             .all(|condition| transaction::holds(condition, &self.keys, &self.locks, setting.defects));
-        match self.steps(if held { then } else { otherwise }, setting) {
+        match self.execute_steps(if held { then } else { otherwise }, setting) {
             Ok(results) => Done::Transaction { held, results },
             Err((step, problem)) => Done::Aborted { held, step, problem },
         }
     }
 
-    fn end_interactive(&mut self, commit: Commit, setting: &Setting) -> Done {
+    fn commit_interactive(&mut self, commit: Commit, setting: &Setting) -> Done {
         if let Some(conflict) = transaction::conflict(&commit, &self.keys, setting.defects) {
             return conflict;
         }
         let mut writes = Writes::new();
         for (key, value) in commit.writes {
-            // A key keeps its lease, as in the steps that do not name one.
+            // The key keeps its lease, as with steps that do not name one.
             let lease = self.keys.get(&key).and_then(|record| record.lease);
             writes.insert(key, value.map(|value| super::keys::NewValue { value, lease }));
         }
@@ -185,18 +188,18 @@ impl State {
         Done::Committed
     }
 
-    /// Makes changes take effect together, as one revision.
+    /// Applies `writes` atomically as one revision.
     fn commit(&mut self, mut writes: Writes, setting: &Setting) {
         if setting.defects.has(Defect::TxnNotAtomic)
             && let Some(second) = writes.keys().nth(1).cloned()
         {
-            self.put_off.append(&mut writes.split_off(&second));
+            self.deferred.append(&mut writes.split_off(&second));
         }
         for (key, value) in &writes {
             let before = self.keys.get(key).and_then(|record| record.lease);
             self.leases.reattach(key, before, value.as_ref().and_then(|value| value.lease));
         }
-        // Time belongs to the state only as the log tells it.
+        // Only log time may enter the state.
         let now_ms = self.clock_ms(setting, Defect::NondeterministicApply);
         self.keys.commit(writes, now_ms);
     }
@@ -219,7 +222,8 @@ impl State {
         }
     }
 
-    /// Deletes a lease's keys, as few revisions, and frees its locks. False: there is no such lease.
+    /// Deletes a lease's keys, in as few revisions as the size limit allows, and releases its locks. Returns false for
+    /// an unknown lease.
     fn end_lease(&mut self, id: LeaseId, setting: &Setting) -> bool {
         let Some(lease) = self.leases.remove(id) else { return false };
         for name in &lease.locks {
@@ -239,7 +243,7 @@ impl State {
         true
     }
 
-    /// Bounds the history, and drops some of what cannot be read any more.
+    /// Bounds the history and sweeps some compacted data.
     fn compact_old(&mut self, setting: &Setting) {
         let oldest = self.keys.revision().0.saturating_sub(setting.options.retained_revisions);
         self.keys.compact(Revision(oldest));

@@ -1,27 +1,26 @@
-//! Steps, transactions and interactive transactions: from the state of the keys to the changes that they want.
+//! Execution of steps and transactions, and conflict detection for interactive transactions.
 //!
-//! # Transactions at one position of the log
+//! # Single-entry transactions
 //!
-//! All steps are carried out on an `Overlay`: the state, and over it what the transaction has written so far. If a step
-//! cannot be done, the overlay is dropped, and nothing has happened. Else what it has written becomes one revision. Since
-//! commands are applied one after the other, in the order of the log, and a client has its answer after that, such transactions
-//! are strictly serializable: the log is the serial order, and it agrees with real time.
+//! The steps run on an `Overlay` of the transaction's own writes over the state. If a step fails, the overlay is
+//! dropped; otherwise its writes become one revision. Commands are applied in log order and answered afterwards, so
+//! these transactions are strictly serializable: the log is a serial order consistent with real time.
 //!
 //! # Interactive transactions
 //!
-//! A client reads the state of one revision, its snapshot, as long as it likes, and then commits what it wants to write.
-//! `conflict` decides at the commit's place in the log, from the state alone, so that all replicas decide alike.
+//! A client reads at one revision, its snapshot, for as long as it likes, and then commits its writes. `conflict`
+//! validates the commit at its log position, from the state alone, so all replicas decide alike.
 //!
-//! - *Snapshot isolation* (Berenson et al., "A Critique of ANSI SQL Isolation Levels", SIGMOD 1995, section 4.2): the first
-//!   committer wins. A commit is refused if a key that it writes was changed after its snapshot. Two transactions that read what
-//!   the other writes may both commit: write skew.
-//! - *Serializable*: besides, it is refused if anything that it has read was changed after its snapshot, the keys of its
-//!   ranges that were not there included (optimistic concurrency control with backward validation: Kung and Robinson, TODS
-//!   1981, section 3). What it has read is then the same at its commit's place in the log as in its snapshot, so it is as if all
-//!   of it had happened there: the log is the serial order again. As a client begins with a linearizable read of the revision,
-//!   this too agrees with real time; a transaction that only reads needs no commit, it is as if it had happened at its snapshot.
+//! - *Snapshot isolation* (Berenson et al., "A Critique of ANSI SQL Isolation Levels", SIGMOD 1995, section 4.2): the
+//!   first committer wins. A commit aborts if a key that it writes has changed since its snapshot. Write skew is
+//!   possible.
+//! - *Serializable*: a commit also aborts if anything that it read has changed, including phantoms in its ranges
+//!   (optimistic concurrency control with backward validation: Kung and Robinson, TODS 1981, section 3). Its reads are
+//!   then still valid at its log position, so the log is again the serial order. The snapshot comes from a linearizable
+//!   read, so this order is also consistent with real time. A read-only transaction needs no commit: it serializes at
+//!   its snapshot.
 //!
-//! A snapshot below the compaction mark cannot be checked, since deletions may be forgotten, and is refused.
+//! A commit with a compacted snapshot is refused, because the tombstones needed to validate it may be gone.
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Defects};
@@ -40,20 +39,20 @@ pub(super) struct Overlay<'a> {
     leases: &'a Leases,
     now_ms: u64,
     writes: Writes,
-    left_result_bytes: usize,
-    left_write_bytes: usize,
+    remaining_result_bytes: usize,
+    remaining_write_bytes: usize,
 }
 
 impl<'a> Overlay<'a> {
-    /// It may read `max_bytes` and write as many.
+    /// Creates an overlay that may read `max_bytes` and write `max_bytes`.
     pub(super) fn new(keys: &'a Keys, leases: &'a Leases, max_bytes: usize, now_ms: u64) -> Overlay<'a> {
         Overlay {
             keys,
             leases,
             now_ms,
             writes: Writes::new(),
-            left_result_bytes: max_bytes,
-            left_write_bytes: max_bytes,
+            remaining_result_bytes: max_bytes,
+            remaining_write_bytes: max_bytes,
         }
     }
 
@@ -68,7 +67,7 @@ impl<'a> Overlay<'a> {
         }
     }
 
-    /// Carries out a list: its results and what it writes; the error is the first step that cannot be done.
+    /// Executes the steps and returns their results and writes. The error names the first step that failed.
     pub(super) fn all(mut self, steps: Vec<Step>) -> Result<(Vec<StepResult>, Writes), (u32, StepProblem)> {
         let mut results = Vec::with_capacity(steps.len());
         for (position, step) in (0..).zip(steps) {
@@ -115,37 +114,38 @@ impl<'a> Overlay<'a> {
             }
             Step::Increment { key, by } => {
                 let found = self.get(&key);
-                let old = found.as_ref().map_or(Ok(0), |record| number(&record.value))?;
+                let old = found.as_ref().map_or(Ok(0), |record| parse_number(&record.value))?;
                 let value = old.checked_add(by).ok_or(StepProblem::Overflow)?;
                 let lease = found.and_then(|record| record.lease);
                 self.change(key, Some(NewValue { value: value.to_string().into(), lease }))?;
                 StepResult::Incremented { value }
             }
         };
-        // A range was cut to fit already.
-        self.left_result_bytes =
-            self.left_result_bytes.checked_sub(result.size_bytes()).ok_or(StepProblem::ResultTooLarge)?;
+        // A range result is already truncated to fit.
+        self.remaining_result_bytes = self
+            .remaining_result_bytes
+            .checked_sub(result.size_bytes())
+            .ok_or(StepProblem::ResultTooLarge)?;
         Ok(result)
     }
 
-    /// Counts a change against the most that a revision may be. Each counts, also one that another takes the place of: so what a
-    /// transaction has a node copy is bounded as well.
+    /// Buffers a write and charges it to the size limit. Overwritten values count too, which bounds the copying that a
+    /// transaction can cause.
     fn change(&mut self, key: Bytes, value: Option<NewValue>) -> Result<(), StepProblem> {
         let bytes = write_bytes(key.len(), value.as_ref().map_or(0, |value| value.value.len()));
-        self.left_write_bytes =
-            self.left_write_bytes.checked_sub(bytes).ok_or(StepProblem::WritesTooLarge)?;
+        self.remaining_write_bytes =
+            self.remaining_write_bytes.checked_sub(bytes).ok_or(StepProblem::WritesTooLarge)?;
         self.writes.insert(key, value);
         Ok(())
     }
 
-    /// The range as the transaction sees it: what the state has and the transaction has not written, merged with what it has.
-    /// O(what the result may have and what it has written).
+    /// Reads a range, merging the transaction's writes over the state. O(result limit + writes).
     fn range(&self, query: &RangeQuery) -> RangeResult {
         let below = self.keys.current_range(query).filter(|(key, _)| !self.writes.contains_key(*key));
         let mut below = below.map(|(key, record)| (key, Arc::clone(record))).peekable();
         let own = self.writes.keys().filter(|key| query.contains(key));
         let mut own = own.filter_map(|key| Some((key, self.get(key)?))).peekable();
-        let mut collected = RangeCollector::new(query, self.left_result_bytes);
+        let mut collected = RangeCollector::new(query, self.remaining_result_bytes);
         loop {
             let item = match (below.peek(), own.peek()) {
                 (Some((left, _)), Some((right, _))) if left < right => below.next(),
@@ -160,17 +160,16 @@ impl<'a> Overlay<'a> {
     }
 }
 
-/// What a change counts of the most that a revision may be.
+/// Returns the size that a write is charged.
 pub(super) fn write_bytes(key_bytes: usize, value_bytes: usize) -> usize {
     key_bytes + value_bytes + RECORD_BYTES
 }
 
-/// The number that a value is.
-fn number(value: &[u8]) -> Result<i64, StepProblem> {
+fn parse_number(value: &[u8]) -> Result<i64, StepProblem> {
     std::str::from_utf8(value).ok().and_then(|text| text.parse().ok()).ok_or(StepProblem::NotANumber)
 }
 
-/// Whether a condition of a transaction holds.
+/// Evaluates a condition.
 pub(super) fn holds(condition: &Condition, keys: &Keys, locks: &Locks, defects: Defects) -> bool {
     match condition {
         Condition::Key { key, relation, operand } => {
@@ -206,7 +205,7 @@ impl Relation {
     }
 }
 
-/// What stands against a commit, if anything; see the module's documentation.
+/// Validates a commit, and returns the reason to abort it, if any. See the module documentation.
 pub(super) fn conflict(commit: &Commit, keys: &Keys, defects: Defects) -> Option<Done> {
     if let Err(problem) = keys.readable(Some(commit.snapshot)) {
         return Some(Done::Revision(problem));
@@ -236,7 +235,7 @@ fn changed_since(key: &Bytes, snapshot: Revision, keys: &Keys) -> Option<Done> {
     (revision > snapshot).then(|| Done::Conflict { key: key.clone(), revision })
 }
 
-/// Whether any of the ranges has changed. O(changes since the snapshot × ranges).
+/// Returns the first conflict in the ranges of `reads`. O(changes since the snapshot × ranges).
 fn ranges_changed_since(reads: &[ReadItem], snapshot: Revision, keys: &Keys) -> Option<Done> {
     let ranges: Vec<&RangeQuery> = reads
         .iter()

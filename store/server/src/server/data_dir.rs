@@ -1,8 +1,8 @@
-//! The data directory: whose it is, how its cluster began, and that only one process uses it.
+//! The data directory: its identity file and its lock.
 //!
-//! `identity.json` ([`Identity`]) names the node; a directory with another node's identity is refused, because a node that answers with
-//! another's log and votes breaks every promise of both. It also holds the members that the cluster began with.
-//! `lock` is locked (`flock`) while a process uses the directory; the kernel releases it with the process, however that ends.
+//! `identity.json` ([`Identity`]) records the node's id and the cluster's initial members. A directory with another id
+//! is refused, because running on another node's log and votes violates Raft's safety. The `lock` file is held with
+//! `flock`, which the kernel releases however the process exits.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -21,7 +21,7 @@ const TEMPORARY: &str = "identity.json.tmp";
 const FORMAT: u32 = 2;
 
 /// The directory cannot be used.
-#[allow(missing_docs, reason = "the messages say what it is")]
+#[allow(missing_docs, reason = "the error messages document the variants")]
 #[derive(Debug, Error)]
 pub enum DataDirError {
     #[error(
@@ -30,18 +30,18 @@ pub enum DataDirError {
     OtherNode { directory: PathBuf, found: NodeId, expected: NodeId },
     #[error("the data directory {directory} is in use by another process")]
     InUse { directory: PathBuf },
-    /// The node was created with other members than it is started with, and nothing but that record says who they are.
+    /// The flags name other members than those recorded at creation, and the log has no configuration yet.
     #[error(
-        "this node was created with {recorded}, and is started with {asked}: who the members are does not change by \
-         starting a node otherwise. Members are changed with `labrys-store ctl members`; until one was, start it with the ids that \
-         it was created with (their addresses may differ)"
+        "this node was created with {recorded}, but started with {asked}. Restarting cannot change the membership; use \
+         `labrys-store ctl members`. Until the first such change, start the node with the ids that it was created with \
+         (their addresses may differ)"
     )]
     OtherMembers { recorded: String, asked: String },
-    #[error("{file} cannot be understood: {detail}. Restore it from a backup of this node's data directory")]
+    #[error("{file} cannot be parsed: {detail}. Restore it from a backup of this node's data directory")]
     BadIdentity { file: PathBuf, detail: String },
     #[error(
-        "{file} is missing, although there is a log beside it: nothing says who the members of the cluster were at its \
-         beginning. Restore it from a backup of this node's data directory"
+        "{file} is missing although there is a log beside it, so the cluster's initial members are unknown. \
+         Restore it from a backup of this node's data directory"
     )]
     NoIdentity { file: PathBuf },
     #[error("{file} has format version {found}; this program reads version {supported}")]
@@ -50,31 +50,31 @@ pub enum DataDirError {
     Io { action: &'static str, directory: PathBuf, source: io::Error },
 }
 
-/// What a data directory says of its node.
+/// The contents of `identity.json`.
 ///
-/// The first members are recorded because they decide who is a majority until the log holds a configuration: were they taken from
-/// the command line at every start, a corrected `--peers` could elect a second leader beside the first.
+/// The initial members are recorded because they define the quorum until the log holds a configuration. If they came
+/// from the command line at every start, an edited `--peers` could elect a second leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     format: u32,
     pub node: NodeId,
-    /// The members with which the cluster began, and their addresses then; none if this node joined it later.
+    /// The initial members and their addresses at the time; empty if this node joined later.
     pub members: BTreeMap<u64, String>,
 }
 
-/// The one field that every version has.
+/// The only field common to all format versions.
 #[derive(Deserialize)]
 struct Version {
     format: u32,
 }
 
 impl Identity {
-    /// Whether it says the same of the first members as the command line does now. Addresses may have changed.
-    pub fn began_with(&self, members: &BTreeMap<u64, String>) -> bool {
+    /// Returns whether `members` has the recorded ids. Addresses may differ.
+    pub fn has_initial_members(&self, members: &BTreeMap<u64, String>) -> bool {
         self.members.keys().eq(members.keys())
     }
 
-    /// What the file says of `node`.
+    /// Reads the identity file and checks that it belongs to `node`.
     fn read(disk: &dyn Disk, directory: &Path, node: NodeId) -> Result<Identity, DataDirError> {
         let bytes = disk.read(IDENTITY_FILE).map_err(|source| DataDirError::Io {
             action: "read the identity file",
@@ -98,7 +98,7 @@ impl Identity {
         Ok(identity)
     }
 
-    /// By way of a temporary file, so that a crash leaves either what was there or all of it.
+    /// Writes the file atomically, through a temporary file.
     fn write(&self, disk: &mut dyn Disk) -> io::Result<()> {
         disk.remove(TEMPORARY)?;
         disk.create(TEMPORARY)?;
@@ -109,8 +109,8 @@ impl Identity {
     }
 }
 
-/// As in "was created with …".
-fn how_created(members: &BTreeMap<u64, String>) -> String {
+/// Formats `members` as the flag that gives them.
+fn as_flag(members: &BTreeMap<u64, String>) -> String {
     if members.is_empty() {
         return "--join".to_owned();
     }
@@ -118,7 +118,7 @@ fn how_created(members: &BTreeMap<u64, String>) -> String {
     format!("--peers {}", members.join(","))
 }
 
-/// What opening a data directory gave.
+/// An open, locked data directory.
 pub struct OpenedDirectory {
     pub disk: RealDisk,
     pub identity: Identity,
@@ -126,8 +126,8 @@ pub struct OpenedDirectory {
     pub lock: File,
 }
 
-/// Opens the directory of `node`, which is created if it is missing, and is then that of a node whose cluster begins with
-/// `members` (none: it waits to join one).
+/// Opens and locks the directory of `node`. A new directory records `members` as the initial members, which are empty
+/// for a joining node.
 pub fn open(
     directory: &Path,
     node: NodeId,
@@ -159,9 +159,9 @@ pub fn open(
     Ok(OpenedDirectory { disk, identity, lock })
 }
 
-/// What is wrong with starting the node of `identity` with these members.
+/// Returns the error for a start with other initial members than the recorded ones.
 pub fn other_members(identity: &Identity, members: &BTreeMap<u64, String>) -> DataDirError {
-    DataDirError::OtherMembers { recorded: how_created(&identity.members), asked: how_created(members) }
+    DataDirError::OtherMembers { recorded: as_flag(&identity.members), asked: as_flag(members) }
 }
 
 #[cfg(test)]
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_belongs_to_the_node_that_began_it() {
+    fn directory_belongs_to_the_node_that_created_it() {
         let directory = tempfile::tempdir().unwrap();
         drop(begin(directory.path(), 1).unwrap());
         drop(begin(directory.path(), 1).unwrap());
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_used_by_one_at_a_time() {
+    fn directory_is_locked_while_open() {
         let directory = tempfile::tempdir().unwrap();
         let first = begin(directory.path(), 1).unwrap();
         assert!(matches!(begin(directory.path(), 1), Err(DataDirError::InUse { .. })));
@@ -198,23 +198,25 @@ mod tests {
     }
 
     #[test]
-    fn the_first_members_are_those_of_the_first_start_whatever_later_ones_say() {
+    fn initial_members_are_fixed_at_the_first_start() {
         let directory = tempfile::tempdir().unwrap();
         let first = begin(directory.path(), 1).unwrap().identity;
         assert_eq!(first.members, members(&[1, 2, 3]));
         let second = open(directory.path(), NodeId(1), &members(&[1])).unwrap().identity;
         assert_eq!(second, first);
-        assert!(second.began_with(&members(&[1, 2, 3])) && !second.began_with(&members(&[1])));
+        assert!(
+            second.has_initial_members(&members(&[1, 2, 3])) && !second.has_initial_members(&members(&[1]))
+        );
         let moved = members(&[1, 2, 3]).into_keys().map(|id| (id, "elsewhere:1".to_owned())).collect();
-        assert!(second.began_with(&moved), "addresses may change");
+        assert!(second.has_initial_members(&moved), "addresses may change");
     }
 
     #[test]
-    fn an_identity_that_is_damaged_missing_or_of_another_version_is_an_error_that_says_so() {
+    fn corrupt_missing_or_outdated_identity_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join(IDENTITY_FILE);
         for (text, expected) in [
-            ("{\"format\":2,\"nod", "cannot be understood"),
+            ("{\"format\":2,\"nod", "cannot be parsed"),
             ("{\"format\":2,\"node\":1}", "missing field"),
             ("{\"format\":1,\"node\":1}", "has format version 1; this program reads version 2"),
         ] {

@@ -1,8 +1,9 @@
-//! The thread that writes the log: takes all batches that wait, makes them durable with one `fdatasync`, says so, again.
+//! The log writer thread. It takes all queued batches, makes them durable with one `fdatasync` (group commit), and
+//! reports them.
 //!
-//! The slower the disk, the larger the groups. The node loop never waits for it, and it never waits for the node loop: what
-//! is durable is one atomic number. The queue needs no limit of its own: what can be in it is bounded by what the Raft core
-//! lets wait (`max_pending` proposals on a leader, `max_inflight_batches` on a follower).
+//! A slower disk gives larger groups. This thread and the node loop never block each other: the durable position is one
+//! atomic number. The queue needs no limit of its own, because the Raft core bounds it (`max_pending` on a leader,
+//! `max_inflight_batches` on a follower).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -13,18 +14,18 @@ use tokio::sync::oneshot;
 use crate::disk::StorageError;
 use crate::wal::Wal;
 
-/// What is to be done.
+/// Pending work.
 #[derive(Default)]
 struct Queue {
     batches: Vec<PersistBatch>,
-    /// The log up to here is not needed any more.
+    /// The log up to this index may be deleted.
     compact_up_to: LogIndex,
-    /// Who waits for the log to be as small as it can be.
+    /// Callers waiting for [`DiskQueue::shrink`].
     shrinking: Vec<oneshot::Sender<()>>,
     stop: bool,
 }
 
-/// What the node loop and the disk thread share.
+/// The state shared by the node loop and the disk thread.
 #[derive(Default)]
 pub struct DiskQueue {
     queue: Mutex<Queue>,
@@ -43,7 +44,7 @@ impl DiskQueue {
         self.filled.notify_one();
     }
 
-    /// The log up to and including `up_to` may be dropped, when there is time.
+    /// Allows the log up to and including `up_to` to be deleted in the background.
     pub fn compact(&self, up_to: LogIndex) {
         let mut queue = self.lock();
         queue.compact_up_to = queue.compact_up_to.max(up_to);
@@ -51,26 +52,26 @@ impl DiskQueue {
         self.filled.notify_one();
     }
 
-    /// Begins a new segment and drops all that are not needed. Gives a receiver that is told when it is done.
+    /// Starts a new segment and deletes all compacted ones. The receiver fires when that is done.
     pub fn shrink(&self) -> oneshot::Receiver<()> {
-        let (done, told) = oneshot::channel();
+        let (done, receiver) = oneshot::channel();
         self.lock().shrinking.push(done);
         self.filled.notify_one();
-        told
+        receiver
     }
 
-    /// The size of the log's files.
+    /// Returns the total size of the log segments.
     pub fn log_bytes(&self) -> u64 {
         self.log_bytes.load(Ordering::Relaxed)
     }
 
-    /// Ends the thread, once everything that waits has been written.
+    /// Stops the thread after it has written the queued batches.
     pub fn stop(&self) {
         self.lock().stop = true;
         self.filled.notify_one();
     }
 
-    /// Ends the thread without writing what waits, as a crash would.
+    /// Stops the thread and discards the queued batches, as a crash would.
     pub fn abandon(&self) {
         let mut queue = self.lock();
         queue.batches.clear();
@@ -79,13 +80,13 @@ impl DiskQueue {
         self.filled.notify_one();
     }
 
-    /// Everything up to and including this batch is durable.
+    /// Returns the last durable batch.
     pub fn persisted(&self) -> Sequence {
         Sequence(self.persisted.load(Ordering::Acquire))
     }
 
-    /// Waits until there is something to do; `None` when there is nothing and the end has been asked for. With `more` left of
-    /// what was asked for before, it does not wait.
+    /// Waits for work, or returns `None` when the queue is drained and stopped. Does not wait if `more` compaction is
+    /// outstanding.
     fn take(&self, compacted: LogIndex, more: bool) -> Option<Queue> {
         let mut queue = self.lock();
         while !more
@@ -103,8 +104,8 @@ impl DiskQueue {
     }
 }
 
-/// The body of the thread. `wake` is called after each group. Ends with the first error: after it, nothing is known about
-/// the disk any more.
+/// Runs the thread, calling `wake` after each group commit. Returns on the first error, which leaves the disk's state
+/// unknown.
 pub fn run(mut wal: Wal, queue: &DiskQueue, wake: impl Fn()) -> Result<(), StorageError> {
     let note_size = |wal: &Wal| queue.log_bytes.store(wal.bytes(), Ordering::Relaxed);
     note_size(&wal);
@@ -116,7 +117,7 @@ pub fn run(mut wal: Wal, queue: &DiskQueue, wake: impl Fn()) -> Result<(), Stora
             queue.persisted.store(last.sequence.0, Ordering::Release);
             wake();
         }
-        // One segment at a time: a group that has come meanwhile waits for the removal of one large file, not of all.
+        // Delete one segment at a time, so that a queued group waits for at most one large deletion.
         more = wal.compact_one(compact_up_to)?;
         compacted = compact_up_to;
         if !shrinking.is_empty() {
@@ -124,7 +125,7 @@ pub fn run(mut wal: Wal, queue: &DiskQueue, wake: impl Fn()) -> Result<(), Stora
             wal.compact(compact_up_to)?;
         }
         note_size(&wal);
-        // Who does not wait any more need not be told.
+        // A caller may have stopped waiting.
         for waiting in shrinking {
             let _ = waiting.send(());
         }

@@ -1,16 +1,16 @@
-//! Failpoints: named places in a running node at which a command makes whoever passes pause, fail, or end the process.
+//! Failpoints: named places where a node can be made to pause, fail or exit.
 //!
-//! For testing testers: a signal from outside hits a process anywhere, and hardly ever between two lines that matter. After gofail
-//! (etcd: `raftBeforeSave`, `raftAfterSave`, `walBeforeSync`, `raftBeforeFollowerSend`) and fail-rs (TiKV), but with no registry of the
-//! process: a node has its own, or none. Without it nothing is passed and nothing is paid; with it, a pass of a point for which there is
-//! no command is two atomic operations.
+//! They exist to test consistency testers: an external signal almost never lands between the two lines that matter.
+//! They follow gofail (etcd: `raftBeforeSave`, `raftAfterSave`, `walBeforeSync`, `raftBeforeFollowerSend`) and fail-rs
+//! (TiKV), but the registry is per node instead of per process. Disabled, they cost nothing; enabled, an unarmed
+//! failpoint costs two atomic operations.
 //!
-//! They are off unless a node is started with `--failpoints`, which the environment must allow
-//! ([`FAILPOINTS_VARIABLE`](crate::options::FAILPOINTS_VARIABLE)). Commands come from `labrys-store ctl failpoint`, are served
-//! beside the node's own thread, which may be the one that pauses, and are forgotten when the process ends.
+//! `--failpoints` enables them, if the environment allows it
+//! ([`FAILPOINTS_VARIABLE`](crate::options::FAILPOINTS_VARIABLE)). Commands come from `labrys-store ctl failpoint` and
+//! are not persisted. They are served outside the node loop, which may itself be paused.
 //!
-//! Nothing of it is in the Raft core or in the state machine: all points are in the threads that carry out what those decide. A correct
-//! node bears every action at every point: a pause is a slow thread, an end a crash, and an error is handled where the real one would be.
+//! All failpoints are in the I/O threads, none in the Raft core or the state machine. A correct node tolerates every
+//! action at every point: a pause is a slow thread, an exit is a crash, and an error takes the path of the real error.
 
 use std::fmt;
 use std::str::FromStr;
@@ -25,23 +25,23 @@ use tracing::warn;
 
 use crate::exit::Exit;
 
-/// Ten minutes: for a node, that is for ever.
-const LONGEST_PAUSE_MS: u64 = 600_000;
+/// Ten minutes, which is effectively forever.
+const MAX_PAUSE_MS: u64 = 600_000;
 
-/// Declares the points once: variant, name, who passes there and what an error means.
+/// Declares each failpoint with its variant, name and description.
 macro_rules! points {
     ($($variant:ident $name:literal $what:literal)*) => {
-        /// A place.
+        /// A failpoint.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Point {
             $(#[doc = $what] $variant,)*
         }
 
         impl Point {
-            /// All of them, in the order in which a request meets them.
+            /// All failpoints, in the order in which a request reaches them.
             pub const ALL: &'static [Point] = &[$(Point::$variant,)*];
 
-            /// The name in orders.
+            /// Returns the name used in commands.
             pub fn name(self) -> &'static str {
                 match self { $(Point::$variant => $name,)* }
             }
@@ -51,32 +51,32 @@ macro_rules! points {
 
 points! {
     BeforeIntake "before-intake"
-        "The node's thread is awake, and has taken nothing yet of what waits for it; an error ends the node."
+        "The node loop has woken up but not yet read its queue. An error stops the node."
     BeforeStep "before-step"
-        "It has taken what waits and read the clock, and nothing of it is handled; an error ends the node."
+        "The node loop has read its queue and the clock, but handled nothing yet. An error stops the node."
     BeforeVoteReply "before-vote-reply"
-        "It is about to answer a candidate, with what it promises already durable; on an error the answer is lost."
+        "A vote reply is about to be sent, with the vote already durable. An error drops the reply."
     BeforeAppendReply "before-append-reply"
-        "It is about to acknowledge entries to its leader, which are durable already; on an error the answer is lost."
+        "An append reply is about to be sent, with its entries already durable. An error drops the reply."
     BeforeReadAnswer "before-read-answer"
-        "It has read the state for a client, under a lease that was valid, and looks at the clock again afterwards; on an error the read is refused."
+        "A read has been evaluated; a lease read has yet to recheck the clock. An error refuses the read."
     BeforeWriteAnswer "before-write-answer"
-        "It has applied a client's write and has not said so; on an error the client does not learn the outcome."
+        "A write has been applied but not acknowledged. An error leaves the client with an unknown outcome."
     BeforeWalSync "before-wal-sync"
-        "The disk's thread has written to the log and not synced it; an error is that of a failed sync, and ends the node."
+        "The disk thread has written to the log but not synced it. An error acts as a failed sync and stops the node."
     AfterWalSync "after-wal-sync"
-        "It has synced the log, and has not reported that yet; an error ends the node all the same."
+        "The disk thread has synced the log but not reported it. An error stops the node."
     BeforeLogRemove "before-log-remove"
-        "It is about to remove a segment of the log that a snapshot stands for; an error ends the node."
+        "The disk thread is about to delete a compacted segment. An error stops the node."
     BeforeSnapshotRename "before-snapshot-rename"
-        "The snapshots' thread has a complete and synced snapshot under a temporary name; an error ends the node."
+        "The snapshot thread has a complete, synced snapshot under a temporary name. An error stops the node."
 }
 
-/// There is no such point.
+/// Error for an unknown failpoint name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("unknown failpoint `{name}`; failpoints: {}", Point::ALL.iter().map(|point| point.name()).collect::<Vec<_>>().join(", "))]
 pub struct UnknownPoint {
-    /// What was asked for.
+    /// The requested name.
     pub name: String,
 }
 
@@ -89,24 +89,22 @@ impl FromStr for Point {
     }
 }
 
-/// What happens to whoever passes.
+/// The effect of an armed failpoint on the thread that reaches it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
-    /// It waits for so long, or until the command is cleared.
+    /// The thread blocks for this long, or until the failpoint is cleared.
     Pause(Duration),
-    /// The process ends at once, with [`Exit::Failpoint`].
+    /// The process exits immediately with [`Exit::Failpoint`].
     Exit,
-    /// It gets an error.
+    /// The operation fails.
     Error,
 }
 
-/// A text that is not an action.
+/// Error for an invalid action.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error(
-    "`{text}` is not an action of a failpoint; actions: `pause MS` (1 to {LONGEST_PAUSE_MS}), `exit`, `error`"
-)]
+#[error("`{text}` is not a failpoint action; actions: `pause MS` (1 to {MAX_PAUSE_MS}), `exit`, `error`")]
 pub struct UnknownAction {
-    /// What was given.
+    /// The invalid text.
     pub text: String,
 }
 
@@ -120,7 +118,7 @@ impl FromStr for Action {
             ["error"] => Ok(Action::Error),
             ["pause", ms] => {
                 let ms: u64 = ms.parse().map_err(|_| unknown())?;
-                let is_in_range = (1..=LONGEST_PAUSE_MS).contains(&ms);
+                let is_in_range = (1..=MAX_PAUSE_MS).contains(&ms);
                 is_in_range.then(|| Action::Pause(Duration::from_millis(ms))).ok_or_else(unknown)
             }
             _ => Err(unknown()),
@@ -138,76 +136,75 @@ impl fmt::Display for Action {
     }
 }
 
-/// The error that a failpoint gives.
+/// The error that a failpoint injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("a command says that the failpoint `{}` fails", point.name())]
+#[error("error injected at the failpoint `{}`", point.name())]
 pub struct Reached {
-    /// Which.
+    /// The failpoint that fired.
     pub point: Point,
 }
 
-/// What is to be done with the points of a node; also on the command line.
+/// A failpoint command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Subcommand)]
 pub enum FailpointCommand {
-    /// List them: what happens there, how often each was passed, and how often the latest command took effect.
+    /// List the failpoints with their actions, and how often each was reached and fired.
     List,
-    /// Have the node do something each time that it reaches the place: `pause MS`, `exit` (with exit code 14) or `error`. Replaces an
-    /// earlier command for the place.
+    /// Arm a failpoint, replacing its previous action.
     Set {
-        /// Where.
+        /// The failpoint's name.
         point: Point,
-        /// What.
+        /// `pause MS`, `exit` (with exit code 14) or `error`.
         action: Action,
-        /// How often [default: until it is cleared].
+        /// How many times to fire [default: until cleared].
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         times: Option<u64>,
     },
-    /// Nothing happens there any more; what pauses there goes on.
+    /// Disarm a failpoint, and resume any thread that is paused there.
     Clear {
-        /// Where [default: anywhere].
+        /// The failpoint's name [default: all].
         point: Option<Point>,
     },
 }
 
-/// A look at a point.
+/// The state of a failpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PointStatus {
-    /// Which.
+    /// The failpoint.
     pub point: Point,
-    /// What happens to whoever passes next; `None`: nothing.
+    /// The armed action, if any.
     pub action: Option<Action>,
-    /// How often that will be; `None`: until it is cleared.
+    /// Remaining firings; `None` for unlimited.
     pub times_left: Option<u64>,
-    /// How often the point was passed since the start of the process.
+    /// How often the failpoint was reached since the process started.
     pub passes: u64,
-    /// How often the latest command had an effect.
+    /// How often the latest command has fired.
     pub struck: u64,
 }
 
-/// The latest command about a point.
+/// The latest command for a failpoint.
 #[derive(Clone, Copy, Debug, Default)]
 struct Command {
     action: Option<Action>,
     times_left: Option<u64>,
     struck: u64,
-    /// Grows with each command: whoever pauses sees that his is over.
+    /// Incremented by each command, so that a paused thread notices the change.
     serial: u64,
 }
 
-/// What is looked at without a lock.
+/// The lock-free fast path of a failpoint.
 #[derive(Debug, Default)]
-struct Sign {
+struct FastPath {
     passes: AtomicU64,
-    /// There may be a command.
+    /// Whether an action may be armed.
     is_set: AtomicBool,
 }
 
 const POINTS: usize = Point::ALL.len();
 
-/// The points of a node.
+/// The failpoint registry of a node.
 #[derive(Debug, Default)]
 pub struct Failpoints {
-    signs: [Sign; POINTS],
+    fast_paths: [FastPath; POINTS],
     commands: Mutex<[Command; POINTS]>,
     changed: Condvar,
 }
@@ -217,7 +214,7 @@ impl Failpoints {
         self.commands.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Carries a command out.
+    /// Executes a command.
     pub fn execute(&self, command: FailpointCommand) {
         match command {
             FailpointCommand::List => {}
@@ -235,26 +232,26 @@ impl Failpoints {
         let command = &mut self.lock()[point as usize];
         let struck = if action.is_some() { 0 } else { command.struck };
         *command = Command { action, times_left, struck, serial: command.serial + 1 };
-        self.signs[point as usize].is_set.store(action.is_some(), Ordering::Release);
+        self.fast_paths[point as usize].is_set.store(action.is_some(), Ordering::Release);
         self.changed.notify_all();
     }
 
-    /// All points, in the order of [`Point::ALL`].
+    /// Returns the state of all failpoints, in the order of [`Point::ALL`].
     pub fn list(&self) -> Vec<PointStatus> {
         let commands = self.lock();
         let status = |point: &Point| {
             let Command { action, times_left, struck, .. } = commands[*point as usize];
-            let passes = self.signs[*point as usize].passes.load(Ordering::Relaxed);
+            let passes = self.fast_paths[*point as usize].passes.load(Ordering::Relaxed);
             PointStatus { point: *point, action, times_left: action.and(times_left), passes, struck }
         };
         Point::ALL.iter().map(status).collect()
     }
 
-    /// Passes a point.
+    /// Evaluates a failpoint: performs its action, if it is armed.
     pub fn pass(&self, point: Point) -> Result<(), Reached> {
-        let sign = &self.signs[point as usize];
-        sign.passes.fetch_add(1, Ordering::Relaxed);
-        if !sign.is_set.load(Ordering::Acquire) {
+        let fast_path = &self.fast_paths[point as usize];
+        fast_path.passes.fetch_add(1, Ordering::Relaxed);
+        if !fast_path.is_set.load(Ordering::Acquire) {
             return Ok(());
         }
         let mut commands = self.lock();
@@ -266,12 +263,12 @@ impl Failpoints {
         command.times_left = times_left.map(|times| times.saturating_sub(1));
         if command.times_left == Some(0) {
             command.action = None;
-            sign.is_set.store(false, Ordering::Release);
+            fast_path.is_set.store(false, Ordering::Release);
         }
-        warn!(event = "failpoint", point = point.name(), action = %action, "a command for this place takes effect");
+        warn!(event = "failpoint", point = point.name(), action = %action, "failpoint fired");
         match action {
             Action::Error => Err(Reached { point }),
-            // Under the lock, so that nobody is told that the command is cleared while it takes effect.
+            // Exits under the lock, so that a concurrent `clear` cannot report success.
             Action::Exit => std::process::exit(Exit::Failpoint as i32),
             Action::Pause(time) => {
                 let is_same = |commands: &mut [Command; POINTS]| commands[point as usize].serial == serial;
@@ -282,7 +279,7 @@ impl Failpoints {
     }
 }
 
-/// Passes a point of a node that may have none.
+/// Evaluates a failpoint if failpoints are enabled.
 pub fn pass(failpoints: Option<&Failpoints>, point: Point) -> Result<(), Reached> {
     failpoints.map_or(Ok(()), |failpoints| failpoints.pass(point))
 }
@@ -303,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn every_name_and_action_is_read_back_and_what_is_none_is_refused_with_those_that_are() {
+    fn names_and_actions_round_trip_and_invalid_ones_are_rejected() {
         for point in Point::ALL {
             assert_eq!(point.name().parse(), Ok(*point));
             assert_eq!(Point::ALL[*point as usize], *point);
@@ -319,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn passes_are_counted_and_an_error_occurs_as_often_as_commanded() {
+    fn hits_are_counted_and_errors_fire_the_requested_number_of_times() {
         let failpoints = Failpoints::default();
         assert_eq!(failpoints.pass(POINT), Ok(()));
         set(&failpoints, Action::Error, Some(2));
@@ -328,7 +325,7 @@ mod tests {
         assert_eq!(passed, [false, false, true, true]);
         let PointStatus { action, times_left, passes, struck, .. } = status(&failpoints);
         assert_eq!((action, times_left, passes, struck), (None, None, 5, 2));
-        assert_eq!(failpoints.pass(Point::BeforeStep), Ok(()), "each point is by itself");
+        assert_eq!(failpoints.pass(Point::BeforeStep), Ok(()), "failpoints are independent");
 
         set(&failpoints, Action::Error, None);
         assert!(failpoints.pass(POINT).is_err() && failpoints.pass(POINT).is_err());
@@ -336,7 +333,7 @@ mod tests {
         assert_eq!(failpoints.pass(POINT), Ok(()));
         assert_eq!((status(&failpoints).action, status(&failpoints).struck), (None, 2));
         set(&failpoints, Action::Error, Some(0));
-        assert_eq!(failpoints.pass(POINT), Ok(()), "not at all is not for ever");
+        assert_eq!(failpoints.pass(POINT), Ok(()), "zero times does not mean unlimited");
     }
 
     #[test]

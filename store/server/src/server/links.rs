@@ -1,9 +1,8 @@
-//! Messages to the peers: one task, one bounded queue and one gRPC stream per peer.
+//! Outbound links to peers: one task, bounded queue and gRPC stream per peer.
 //!
-//! Raft tolerates loss, so nothing is kept for later: a full queue drops, and what had waited while there was no connection
-//! is dropped when there is one. What matters is that a link comes back soon after a partition heals. TCP alone does not see
-//! to that: its retransmissions back off to many seconds. So HTTP/2 pings find out within about a second that nothing comes
-//! through, the connection is given up, and new ones are tried several times a second, each with a short time limit.
+//! Raft tolerates loss, so messages are dropped when the queue is full, and on reconnection. A link must recover
+//! quickly after a partition heals, but TCP's retransmissions back off to many seconds. HTTP/2 pings therefore detect a
+//! dead connection within about a second, and reconnection is tried several times a second with a short timeout.
 
 use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -20,30 +19,30 @@ use tracing::{debug, warn};
 use crate::client::transport::{Connection, Remote, chain};
 use crate::security::{Token, hint};
 
-/// Most messages that wait for one peer.
+/// Capacity of each peer's queue.
 const QUEUE_MESSAGES: usize = 1024;
-/// Most messages in one batch.
+/// Maximum messages per batch.
 const BATCH_MESSAGES: usize = 256;
-/// A batch is closed when it holds this much.
+/// Size limit of a batch with more than one message.
 const BATCH_BYTES: usize = 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const PING_INTERVAL: Duration = Duration::from_millis(300);
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before another try to connect: it doubles with each that fails, up to the longest, and is shortened at random by up to a
-/// half, so that not all nodes call one that returns at the same moment.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_millis(400);
-/// HTTP/2 windows that a few batches fit into.
+/// The reconnection backoff doubles from this value up to the maximum. Jitter shortens it by up to half, so that the
+/// nodes do not all dial a returning peer at once.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_millis(400);
+/// HTTP/2 window size, enough for several batches.
 const WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
-/// The near end of the way to a peer.
+/// The sending end of a link to a peer.
 #[derive(Clone, Debug)]
 pub struct Link {
     queue: mpsc::Sender<Message>,
 }
 
 impl Link {
-    /// Hands a message over, or drops it.
+    /// Queues a message, or drops it if the queue is full.
     pub fn send(&self, message: Message) {
         if let Err(mpsc::error::TrySendError::Full(message)) = self.queue.try_send(message) {
             debug!(to = message.to.0, "the queue to a peer is full; a message is dropped");
@@ -51,13 +50,12 @@ impl Link {
     }
 }
 
-/// Names the sender of a stream of messages, and says where it is reached.
+/// The headers with the id and address of a stream's sender.
 const NODE_HEADER: &str = "labrys-node";
 const ADDRESS_HEADER: &str = "labrys-address";
-/// Most bytes of an address.
 const MAX_ADDRESS_BYTES: usize = 256;
 
-/// Who a node is and where it is reached, as it introduces itself to its peers.
+/// The identity that a node presents to its peers.
 #[derive(Clone)]
 pub struct Introduction {
     pub node: NodeId,
@@ -65,7 +63,7 @@ pub struct Introduction {
     pub peer_token: Token,
 }
 
-/// What the sender of a stream said about itself, if that makes sense.
+/// Parses the sender's id and address from a stream's headers.
 pub fn introduction(metadata: &MetadataMap) -> Option<(NodeId, String)> {
     let text = |name| metadata.get(name)?.to_str().ok();
     let node = text(NODE_HEADER)?.parse().ok().map(NodeId)?;
@@ -90,54 +88,54 @@ pub(crate) fn start(peer: NodeId, remote: Remote, own: Introduction) -> Link {
 
 async fn run(peer: NodeId, remote: Remote, own: Introduction, mut waiting: mpsc::Receiver<Message>) {
     let mut reported = None;
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = MIN_BACKOFF;
     loop {
         let refused = match remote.connect().await {
             Ok(connection) => {
-                // What waited is old: the core sends again what still matters.
+                // Queued messages are stale; the core resends anything that still matters.
                 while waiting.try_recv().is_ok() {}
                 debug!(peer = peer.0, "connected to a peer");
                 let ControlFlow::Continue(status) = forward(connection, &own, &mut waiting).await else {
                     return;
                 };
                 debug!(peer = peer.0, "lost the connection to a peer");
-                let refused = status.and_then(|status| refusal(&status));
-                // A peer that refuses this node does so at once each time.
+                let refused = status.and_then(|status| auth_failure(&status));
+                // Keep backing off from a peer that accepts connections but rejects the credentials.
                 if refused.is_none() {
-                    pause = FIRST_PAUSE;
+                    backoff = MIN_BACKOFF;
                 }
                 refused
             }
-            Err(error) => refusal(&error),
+            Err(error) => auth_failure(&error),
         };
         if refused.is_some() && refused != reported {
             let event = "peer_refused";
-            warn!(event, peer = peer.0, error = refused, "a peer and this node refuse to talk to each other");
+            warn!(event, peer = peer.0, error = refused, "authentication with a peer failed");
             reported = refused;
         }
         if waiting.is_closed() {
             return;
         }
-        tokio::time::sleep(shortened(pause, RandomState::new().build_hasher().finish())).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        tokio::time::sleep(with_jitter(backoff, RandomState::new().build_hasher().finish())).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 
-/// Between a half of `pause` and all of it.
-fn shortened(pause: Duration, random: u64) -> Duration {
+/// Returns a random duration between half of `backoff` and all of it.
+fn with_jitter(backoff: Duration, random: u64) -> Duration {
     let parts = u32::try_from(random % 1024).unwrap_or_default();
-    pause / 2 + pause / 2 * parts / 1023
+    backoff / 2 + backoff / 2 * parts / 1023
 }
 
-/// What an error says if the peer is there: it or this node refuses the other's token or certificate.
-fn refusal(error: &(dyn Error + 'static)) -> Option<String> {
+/// Returns the error's text if it is an authentication failure on either side.
+fn auth_failure(error: &(dyn Error + 'static)) -> Option<String> {
     let code = error.downcast_ref::<Status>().map(Status::code);
     let is_refusal = code == Some(Code::Unauthenticated);
     let text = chain(error);
     (is_refusal || hint(&text).is_some()).then_some(text)
 }
 
-/// Forwards messages until the connection ends, for the reason given if there is one, or the node does.
+/// Forwards messages. Returns `Continue` with any error when the connection ends, and `Break` when the link is dropped.
 async fn forward(
     mut connection: Connection,
     own: &Introduction,
@@ -189,7 +187,7 @@ fn size_bytes(message: &Message) -> usize {
     }
 }
 
-/// Takes all messages, in order, into batches of bounded size.
+/// Drains `messages`, in order, into batches of bounded size.
 fn batches_of(messages: &mut Vec<Message>) -> Vec<Vec<Message>> {
     let mut batches = vec![Vec::new()];
     let mut last_bytes = 0;
@@ -225,12 +223,10 @@ mod tests {
     }
 
     #[test]
-    fn pauses_are_shortened_by_no_more_than_a_half() {
-        let shortest = shortened(LONGEST_PAUSE, 0);
-        assert_eq!((shortest, shortened(LONGEST_PAUSE, 1023)), (LONGEST_PAUSE / 2, LONGEST_PAUSE));
-        assert!(
-            (0..5000).all(|random| (shortest..=LONGEST_PAUSE).contains(&shortened(LONGEST_PAUSE, random)))
-        );
+    fn jitter_shortens_the_backoff_by_at_most_half() {
+        let shortest = with_jitter(MAX_BACKOFF, 0);
+        assert_eq!((shortest, with_jitter(MAX_BACKOFF, 1023)), (MAX_BACKOFF / 2, MAX_BACKOFF));
+        assert!((0..5000).all(|random| (shortest..=MAX_BACKOFF).contains(&with_jitter(MAX_BACKOFF, random))));
     }
 
     #[test]

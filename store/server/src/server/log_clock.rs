@@ -1,18 +1,18 @@
-//! Log time: the time with which a leader stamps its commands.
+//! Log time: the clock with which a leader timestamps its commands.
 //!
-//! Leases and sessions expire by log time, the largest stamp in the log so far. What a stamp is worth is decided here: it is the
-//! log time of some entry that this node has applied, plus what its own monotonic clock has counted since then. A follower
-//! takes a new such anchor with every command that it applies; a leader goes on from the one it had, and takes a new one only
-//! when the log is ahead of it.
+//! Leases and sessions expire by log time, the largest timestamp in the log so far. A timestamp is the log time of an
+//! applied entry, the *anchor*, plus the time that the node's monotonic clock has counted since. A follower re-anchors
+//! on every command that it applies. A leader keeps its anchor unless the log is ahead of it.
 //!
-//! **Log time never runs faster than real time**, clock drift aside: between any two entries it grows by at most the time that
-//! really passed between the application of the first somewhere and the proposal of the second. For a stamp is its anchor's
-//! log time and a time counted after the anchor was applied, and the rest follows by induction from anchor to anchor. So no
-//! lease ends early. It may end late: what passes between a leader's last entry and its application at the next leader is not
-//! counted, nor is the time during which no node of the cluster runs. Clocks of different nodes are never compared, and no
-//! wall clock is read.
+//! **Log time never runs faster than real time**, apart from clock drift: between two entries it grows by at most the
+//! real time between the application of the first on some node and the proposal of the second. Each timestamp adds to
+//! its anchor only time counted after the anchor was applied, and the claim follows by induction over anchors.
+//!
+//! So no lease expires early. It may expire late, because neither the delay until the next leader applies an entry nor
+//! the time when no node runs is counted. Clocks of different nodes are never compared, and the wall clock is never
+//! read.
 
-/// The reading of log time at one node. Times in milliseconds.
+/// One node's estimate of log time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LogClock {
     own_ms: u64,
@@ -20,14 +20,14 @@ pub struct LogClock {
 }
 
 impl LogClock {
-    /// The stamp of a command proposed when the node's own clock reads `now_ms`.
+    /// Returns the timestamp for a command proposed at local time `now_ms`.
     pub fn stamp_ms(&self, now_ms: u64) -> u64 {
-        // Readings are rounded down, so less than one millisecond of their difference may not have passed.
+        // Readings are rounded down, so their difference can exceed the real interval by up to 1 ms.
         let passed_ms = now_ms.saturating_sub(self.own_ms).saturating_sub(1);
         self.log_ms.saturating_add(passed_ms)
     }
 
-    /// An entry was applied when the node's own clock read `now_ms`; the log time is `log_ms` since then.
+    /// Records that an entry applied at local time `now_ms` left the log time at `log_ms`.
     pub fn applied(&mut self, now_ms: u64, log_ms: u64, leads: bool) {
         if !leads || log_ms > self.stamp_ms(now_ms) {
             *self = LogClock { own_ms: now_ms, log_ms };
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_goes_on_from_what_it_applied_last_and_a_leader_from_where_it_was() {
+    fn follower_reanchors_on_every_entry_and_leader_only_when_behind() {
         let mut clock = LogClock::default();
         clock.applied(1000, 50, false);
         assert_eq!(clock.stamp_ms(1000), 50);
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_runs_back_does_not_take_time_back() {
+    fn backwards_clock_does_not_decrease_the_timestamp() {
         let mut clock = LogClock::default();
         clock.applied(1000, 50, false);
         assert_eq!(clock.stamp_ms(900), 50);

@@ -1,6 +1,6 @@
-//! What a node says over plain HTTP, at an address of its own: `/metrics`, in the text format of Prometheus, and `/health`.
+//! The plain HTTP endpoints: `/metrics`, in the Prometheus text format, and `/health`.
 //!
-//! What the node's loop knows is asked of it with each scrape. Only the requests are counted as they are answered.
+//! Each scrape queries the node loop. Only the request counters are updated as requests complete.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,15 +17,15 @@ use crate::api::NodeStatus;
 use crate::client::AttemptError;
 use crate::client::logic::Reply;
 
-/// How many requests were answered, by what came of them, and how long that took.
+/// Counts of completed requests by result, and their total latency.
 #[derive(Debug, Default)]
-pub struct Answered {
+pub struct RequestMetrics {
     ok: AtomicU64,
     failed: [AtomicU64; AttemptError::ALL.len()],
     microseconds: AtomicU64,
 }
 
-impl Answered {
+impl RequestMetrics {
     pub fn count(&self, reply: &Reply, time: Duration) {
         let counter = match reply {
             Reply::Ok(_) => &self.ok,
@@ -37,7 +37,7 @@ impl Answered {
         self.microseconds.fetch_add(microseconds, Ordering::Relaxed);
     }
 
-    /// A line for each result that has occurred, and one for the time.
+    /// Renders the counters, omitting results that have not occurred.
     fn text(&self) -> String {
         let failed = AttemptError::ALL.iter().map(|error| (error.name(), &self.failed[*error as usize]));
         let counts = std::iter::once(("ok", &self.ok)).chain(failed);
@@ -48,13 +48,13 @@ impl Answered {
         format!(
             "# HELP labrys_store_requests_total Requests answered, by result\n\
              # TYPE labrys_store_requests_total counter\n{lines}\
-             # HELP labrys_store_request_seconds_total Time from their arrival to their answers\n\
+             # HELP labrys_store_request_seconds_total Total request latency\n\
              # TYPE labrys_store_request_seconds_total counter\nlabrys_store_request_seconds_total {seconds}\n"
         )
     }
 }
 
-/// Serves until it is dropped.
+/// Serves until the future is dropped.
 pub(super) async fn serve(listener: Listener, services: Services) -> std::io::Result<()> {
     let router = Router::new().route("/metrics", get(metrics)).route("/health", get(health));
     axum::serve(listener, router.with_state(services)).await
@@ -62,15 +62,15 @@ pub(super) async fn serve(listener: Listener, services: Services) -> std::io::Re
 
 /// A node is healthy if it runs and knows a leader, itself or another.
 async fn health(State(services): State<Services>) -> (StatusCode, &'static str) {
-    match services.handle.look(|node| node.status(None)).await {
+    match services.handle.inspect(|node| node.status(None)).await {
         Some(NodeStatus { leader: Some(_), .. }) => (StatusCode::OK, "serving\n"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "not serving\n"),
     }
 }
 
 async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
-    let look = services.handle.look(|node| (node.status(None), node.waiting()));
-    let Some((status, waiting)) = look.await else {
+    let inspect = services.handle.inspect(|node| (node.status(None), node.waiting()));
+    let Some((status, waiting)) = inspect.await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down\n".to_owned());
     };
     let gauges = [
@@ -83,7 +83,7 @@ async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
         ("snapshot_index", "Last index in the newest snapshot; 0: there is none", status.snapshot_index),
         ("keys", "Keys that exist", status.key_count),
         ("log_bytes", "Size of the log's files", services.disk.log_bytes()),
-        ("inflight_requests", "Requests that wait for their answers", waiting as u64),
+        ("inflight_requests", "Pending requests", waiting as u64),
         ("uptime_seconds", "Time since the node started", status.uptime_ms / 1000),
     ];
     let gauge = |(name, help, value)| {
@@ -91,5 +91,5 @@ async fn metrics(State(services): State<Services>) -> (StatusCode, String) {
         format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n")
     };
     let gauges: String = gauges.into_iter().map(gauge).collect();
-    (StatusCode::OK, gauges + &services.answered.text())
+    (StatusCode::OK, gauges + &services.requests.text())
 }

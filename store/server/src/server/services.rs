@@ -1,8 +1,8 @@
-//! gRPC in, gRPC out: checks requests, hands them to the node loop, translates answers.
+//! The gRPC handlers. They validate requests and pass them to the node loop.
 //!
-//! A watch is a task that asks the node for what has changed since the revision that it has got to. Nothing is kept for a watcher but
-//! that revision and one batch on its way, so a slow one costs no memory, whatever happens. What it costs is time: when the compaction
-//! of old revisions overtakes it, it is told so, with the first revision that is still there, and that is the end of the watch.
+//! A watch is a task that polls the node for the changes after its last revision. It holds only that revision and one
+//! outgoing batch, so a slow watcher does not accumulate memory. If compaction overtakes it, the watch ends with the
+//! oldest available revision.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use super::connections::{Class, Usage};
 use super::disk_thread::DiskQueue;
 use super::failpoints::{FailpointCommand, Failpoints, PointStatus};
 use super::links;
-use super::metrics::Answered;
+use super::metrics::RequestMetrics;
 use super::node_loop::NodeHandle;
 use crate::api::limits::check;
 use crate::api::node_server::Node;
@@ -28,23 +28,23 @@ use crate::machine::Revision;
 use crate::options::FAILPOINTS_VARIABLE;
 use crate::security::Security;
 
-/// No request waits for longer than this, whatever it says.
-const LONGEST_WAIT_MS: u64 = 3_600_000;
-/// Most bytes of keys and values in a batch of a watch, though at least one revision.
+/// Upper bound on a request's timeout.
+const MAX_TIMEOUT_MS: u64 = 3_600_000;
+/// Maximum bytes of keys and values in a watch batch. A single larger revision is still sent.
 const BATCH_BYTES: usize = 256 * 1024;
-/// Most revisions looked at for a batch.
+/// Maximum revisions scanned per watch batch.
 const BATCH_REVISIONS: usize = 1024;
-/// A watcher that is told of nothing is told how far it has got after so many revisions.
+/// A watcher without matching changes gets a progress update after this many revisions.
 const PROGRESS_REVISIONS: u64 = 1024;
 
-/// What a node answers with.
+/// The state shared by the handlers.
 #[derive(Clone)]
 pub struct Services {
     pub handle: NodeHandle,
     pub addresses: Addresses,
     pub disk: Arc<DiskQueue>,
-    pub answered: Arc<Answered>,
-    /// What takes commands, if this node does.
+    pub requests: Arc<RequestMetrics>,
+    /// `None` unless failpoints are enabled.
     pub failpoints: Option<Arc<Failpoints>>,
     pub security: Arc<Security>,
 }
@@ -68,20 +68,20 @@ impl Services {
         Ok(())
     }
 
-    /// Sends what changes, until the watcher or the node has gone, or what comes next is compacted.
+    /// Streams changes until the watcher disconnects, the node stops, or the next revision is compacted.
     async fn send_changes(
         &self,
         asked: WatchRequest,
         sender: &mpsc::Sender<Result<WatchReply, Status>>,
     ) -> Option<()> {
         let mut revisions = self.handle.revisions();
-        let mut next = self.handle.look(move |node| node.replica().watch_from(asked.from)).await?;
-        // Told at once where it begins, so that it can be resumed from there.
+        let mut next = self.handle.inspect(move |node| node.replica().watch_from(asked.from)).await?;
+        // The first batch is sent even if it is empty, so that the watcher has a revision to resume from.
         let mut reported: Option<Revision> = None;
         loop {
             revisions.borrow_and_update();
             let range = asked.range.clone();
-            let changes = self.handle.look(move |node| {
+            let changes = self.handle.inspect(move |node| {
                 node.replica().machine().changes(next, &range, BATCH_REVISIONS, BATCH_BYTES)
             });
             let batch = match changes.await? {
@@ -112,28 +112,28 @@ impl Node for Services {
     async fn ask(&self, request: Request<TimedRequest>) -> Result<Response<Reply>, Status> {
         let TimedRequest { request, timeout_ms } = request.into_inner();
         let arrived = Instant::now();
-        let deadline = arrived + Duration::from_millis(timeout_ms.min(LONGEST_WAIT_MS));
+        let deadline = arrived + Duration::from_millis(timeout_ms.min(MAX_TIMEOUT_MS));
         let reply = match check(&request) {
             Ok(()) => {
                 self.handle.request(request, deadline).await.with_address(|node| self.addresses.of(node))
             }
             Err(refused) => refused,
         };
-        self.answered.count(&reply, arrived.elapsed());
+        self.requests.count(&reply, arrived.elapsed());
         Ok(Response::new(reply))
     }
 
     type WatchStream = ReceiverStream<Result<WatchReply, Status>>;
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        // One batch waits at most, while the one before is being sent.
+        // At most one batch is buffered while the previous one is sent.
         let (sender, replies) = mpsc::channel(1);
         let services = self.clone();
         tokio::spawn(async move { services.send_changes(request.into_inner(), &sender).await });
         Ok(Response::new(ReceiverStream::new(replies)))
     }
 
-    /// A peer begins a stream of messages. A node that knows no configuration yet learns from this where to answer.
+    /// Receives a peer's stream of Raft messages.
     async fn deliver(&self, request: Request<Streaming<Vec<Message>>>) -> Result<Response<()>, Status> {
         self.admit_peer(&request)?;
         let usage = request.extensions().get::<Arc<Usage>>().cloned();
@@ -151,8 +151,8 @@ impl Node for Services {
 
     async fn status(&self, request: Request<Option<u64>>) -> Result<Response<NodeStatus>, Status> {
         let digest_at_index = request.into_inner().map(LogIndex);
-        let look = self.handle.look(move |node| node.status(digest_at_index));
-        let mut status = look.await.ok_or_else(shutting_down)?;
+        let inspect = self.handle.inspect(move |node| node.status(digest_at_index));
+        let mut status = inspect.await.ok_or_else(shutting_down)?;
         status.leader_address = status.leader.and_then(|leader| self.addresses.of(NodeId(leader)));
         Ok(Response::new(status))
     }
@@ -165,14 +165,14 @@ impl Node for Services {
         Ok(Response::new(SnapshotTaken { index, log_bytes: self.disk.log_bytes() }))
     }
 
-    /// Nothing here waits for the node's own thread: it may be the one that pauses.
+    /// Does not involve the node loop, which may be paused at a failpoint.
     async fn failpoints(
         &self,
         request: Request<FailpointCommand>,
     ) -> Result<Response<Vec<PointStatus>>, Status> {
         let failpoints = self.failpoints.as_ref().ok_or_else(|| {
             Status::failed_precondition(format!(
-                "this node takes no commands for failpoints: it was not started with --failpoints and {FAILPOINTS_VARIABLE}=1"
+                "failpoints are disabled: this node was not started with --failpoints and {FAILPOINTS_VARIABLE}=1"
             ))
         })?;
         failpoints.execute(request.into_inner());

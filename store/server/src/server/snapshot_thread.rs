@@ -1,7 +1,7 @@
-//! The thread that writes and reads snapshot files, beside the one that writes the log: nothing waits for it but snapshots.
+//! The snapshot I/O thread. It is separate from the log writer, so that snapshots do not delay writes.
 //!
-//! Its queue needs no limit of its own: one snapshot is taken and one received at a time, and one chunk is read for each
-//! follower (see [`labrys_raft::Effect`]).
+//! Its queue needs no limit: at most one snapshot is being taken and one received, and one chunk is read per follower
+//! (see [`labrys_raft::Effect`]).
 
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
@@ -13,37 +13,37 @@ use super::replica::{SnapshotEvent, SnapshotJob};
 use crate::disk::StorageError;
 use crate::snapshots::{Received, SnapshotStore};
 
-/// The body of the thread: until nobody has jobs any more, or the first error. `report` is called with what came of each job; `go_on` says
-/// whether to go on with what takes long.
+/// Runs jobs until the queue closes or one fails, and passes each result to `report`. Stops early, even within a job,
+/// when `should_continue` returns false.
 pub fn run(
     id: NodeId,
     mut store: SnapshotStore,
     jobs: &Receiver<SnapshotJob>,
     report: impl Fn(SnapshotEvent),
-    go_on: &dyn Fn() -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> Result<(), StorageError> {
     while let Ok(job) = jobs.recv() {
-        if !go_on() {
+        if !should_continue() {
             break;
         }
-        if let Some(event) = work(&mut store, id, job, go_on)? {
+        if let Some(event) = work(&mut store, id, job, should_continue)? {
             report(event);
         }
     }
     Ok(())
 }
 
-/// Does one job for node `id`.
+/// Runs one job for node `id`.
 pub fn work(
     store: &mut SnapshotStore,
     id: NodeId,
     job: SnapshotJob,
-    go_on: &dyn Fn() -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> Result<Option<SnapshotEvent>, StorageError> {
     match job {
         SnapshotJob::Take { point, machine } => {
             let began = Instant::now();
-            let Some(snapshot) = store.take(point, &machine, go_on)? else { return Ok(None) };
+            let Some(snapshot) = store.take(point, &machine, should_continue)? else { return Ok(None) };
             info!(
                 event = "snapshot_taken",
                 node = id.0,
@@ -64,7 +64,7 @@ pub fn work(
                         event = "snapshot_refused",
                         node = id.0,
                         index = index.0,
-                        "the snapshot that was received is not what its sender announced; it is asked for again"
+                        "the received snapshot failed verification; requesting it again"
                     );
                     SnapshotEvent::Other(Input::SnapshotDamaged { index })
                 }
@@ -80,8 +80,8 @@ pub fn work(
                         node = id.0,
                         follower = to.0,
                         index = index.0,
-                        "a follower needs a snapshot that cannot be sent: {error}. Another one is taken and sent as soon as there is a newer \
-                             state. The disk of this node is not to be trusted"
+                        "cannot send a snapshot to a follower: {error}. A new one will be sent once there is newer state. This \
+                             node's disk is unreliable"
                     );
                     Ok(Some(SnapshotEvent::Other(Input::SnapshotUnreadable { index })))
                 }

@@ -1,11 +1,11 @@
 //! The format of a snapshot file.
 //!
 //! ```text
-//! magic u32 │ version u32 │ body: the state machine's bytes │ foot │ foot length u32 │ CRC32C of head and foot u32 │ magic u32
+//! magic u32 │ version u32 │ body: the state machine's bytes │ footer │ footer length u32 │ CRC32C of header and footer u32 │ magic u32
 //! ```
 //!
-//! Numbers are little-endian. The foot is a [`Snapshot`] in postcard: index, term, configuration, and the length and CRC32C of
-//! the body. It stands at the end because they are known only then; a body is written as it is made, and never held whole.
+//! Numbers are little-endian. The footer is a [`Snapshot`] in postcard: index, term, configuration, and the body's
+//! length and CRC32C. It comes last because the body is streamed, so its length and checksum are known only at the end.
 
 use std::io::{self, Read, Write};
 
@@ -14,22 +14,22 @@ use labrys_raft::Snapshot;
 use crate::disk::{Disk, StorageError};
 
 /// Bytes before the body.
-pub(super) const HEAD_BYTES: u64 = 8;
+pub(super) const HEADER_BYTES: u64 = 8;
 const TAIL_BYTES: u64 = 12;
 const MAGIC: [u8; 4] = *b"LbrS";
 const VERSION: u32 = 1;
-/// A foot holds a configuration and a few numbers.
-const MAX_FOOT_BYTES: u64 = 16 * 1024 * 1024;
-/// How much is written and read at once.
+/// A footer holds only a configuration and a few numbers.
+const MAX_FOOTER_BYTES: u64 = 16 * 1024 * 1024;
+/// Buffer size for reads and writes.
 const CHUNK_BYTES: usize = 1024 * 1024;
-/// How much may be written and not synced: so that the sync of the log never waits for more than this.
+/// Maximum unsynced data, which bounds how long a sync of the log can be stuck behind a snapshot.
 const UNSYNCED_BYTES: u64 = 8 * 1024 * 1024;
 
-fn head() -> [u8; HEAD_BYTES as usize] {
-    let mut head = [0; HEAD_BYTES as usize];
-    head[..4].copy_from_slice(&MAGIC);
-    head[4..].copy_from_slice(&VERSION.to_le_bytes());
-    head
+fn header() -> [u8; HEADER_BYTES as usize] {
+    let mut header = [0; HEADER_BYTES as usize];
+    header[..4].copy_from_slice(&MAGIC);
+    header[4..].copy_from_slice(&VERSION.to_le_bytes());
+    header
 }
 
 /// A file whose body is being written.
@@ -41,10 +41,10 @@ pub(super) struct Body {
 }
 
 impl Body {
-    /// Creates the file.
+    /// Creates the file and writes its header.
     pub(super) fn begin(disk: &mut dyn Disk, name: &str) -> Result<Body, StorageError> {
         disk.create(name).map_err(|source| StorageError::of("create", name, source))?;
-        disk.append(name, &head()).map_err(|source| StorageError::of("write to", name, source))?;
+        disk.append(name, &header()).map_err(|source| StorageError::of("write to", name, source))?;
         Ok(Body { name: name.to_owned(), length: 0, checksum: 0, unsynced: 0 })
     }
 
@@ -72,12 +72,12 @@ impl Body {
         Ok(())
     }
 
-    /// Writes what follows the body. To be synced.
+    /// Writes the footer, without syncing.
     pub(super) fn end(&self, disk: &mut dyn Disk, snapshot: &Snapshot) -> Result<(), StorageError> {
         let failed = |source| StorageError::of("write to", &self.name, source);
         let mut tail = postcard::to_stdvec(snapshot).map_err(|error| failed(io::Error::other(error)))?;
         let length = u32::try_from(tail.len()).map_err(|error| failed(io::Error::other(error)))?;
-        let checksum = crc32c::crc32c_append(crc32c::crc32c(&head()), &tail);
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&header()), &tail);
         tail.extend_from_slice(&length.to_le_bytes());
         tail.extend_from_slice(&checksum.to_le_bytes());
         tail.extend_from_slice(&MAGIC);
@@ -85,11 +85,11 @@ impl Body {
     }
 }
 
-/// Writes a body in large pieces.
+/// A buffered writer for a body.
 pub(super) struct BodyWriter<'a> {
     body: &'a mut Body,
     disk: &'a mut dyn Disk,
-    go_on: &'a dyn Fn() -> bool,
+    should_continue: &'a dyn Fn() -> bool,
     buffer: Vec<u8>,
 }
 
@@ -97,15 +97,15 @@ impl<'a> BodyWriter<'a> {
     pub(super) fn new(
         body: &'a mut Body,
         disk: &'a mut dyn Disk,
-        go_on: &'a dyn Fn() -> bool,
+        should_continue: &'a dyn Fn() -> bool,
     ) -> BodyWriter<'a> {
-        BodyWriter { body, disk, go_on, buffer: Vec::with_capacity(CHUNK_BYTES) }
+        BodyWriter { body, disk, should_continue, buffer: Vec::with_capacity(CHUNK_BYTES) }
     }
 
-    /// Writes what is left.
+    /// Flushes the buffer.
     pub(super) fn finish(&mut self) -> io::Result<()> {
-        if !(self.go_on)() {
-            return Err(io::Error::other("given up"));
+        if !(self.should_continue)() {
+            return Err(io::Error::other("cancelled"));
         }
         self.body.try_append(self.disk, &self.buffer)?;
         self.buffer.clear();
@@ -127,24 +127,24 @@ impl Write for BodyWriter<'_> {
     }
 }
 
-/// Reads a body in large pieces, and sums it up.
+/// A buffered reader for a body, which also computes its checksum.
 pub(super) struct BodyReader<'a> {
     disk: &'a dyn Disk,
     name: &'a str,
     length: u64,
-    /// Where the piece after the one in `piece` begins.
+    /// Offset of the next chunk to load.
     offset: u64,
-    piece: Vec<u8>,
+    chunk: Vec<u8>,
     read: usize,
     checksum: u32,
 }
 
 impl<'a> BodyReader<'a> {
     pub(super) fn new(disk: &'a dyn Disk, name: &'a str, length: u64) -> BodyReader<'a> {
-        BodyReader { disk, name, length, offset: 0, piece: Vec::new(), read: 0, checksum: 0 }
+        BodyReader { disk, name, length, offset: 0, chunk: Vec::new(), read: 0, checksum: 0 }
     }
 
-    /// Of everything read so far.
+    /// Returns the checksum of the chunks loaded so far.
     pub(super) fn checksum(&self) -> u32 {
         self.checksum
     }
@@ -152,29 +152,29 @@ impl<'a> BodyReader<'a> {
 
 impl Read for BodyReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.read == self.piece.len() {
+        if self.read == self.chunk.len() {
             let length = (self.length - self.offset).min(CHUNK_BYTES as u64);
-            self.piece = self.disk.read_range(self.name, HEAD_BYTES + self.offset, length)?;
-            self.checksum = crc32c::crc32c_append(self.checksum, &self.piece);
+            self.chunk = self.disk.read_range(self.name, HEADER_BYTES + self.offset, length)?;
+            self.checksum = crc32c::crc32c_append(self.checksum, &self.chunk);
             (self.offset, self.read) = (self.offset + length, 0);
         }
-        let count = into.len().min(self.piece.len() - self.read);
-        into[..count].copy_from_slice(&self.piece[self.read..self.read + count]);
+        let count = into.len().min(self.chunk.len() - self.read);
+        into[..count].copy_from_slice(&self.chunk[self.read..self.read + count]);
         self.read += count;
         Ok(count)
     }
 }
 
-/// What there is to know of the snapshot in a complete file. The body is not looked at.
+/// Reads and validates the metadata of a complete file, without reading the body.
 pub(super) fn describe(disk: &dyn Disk, name: &str) -> Result<Snapshot, StorageError> {
     let failed = |source| StorageError::of("read", name, source);
     let damaged = |detail: &str| StorageError::damaged(name, detail);
     let length = disk.length(name).map_err(failed)?;
-    if length < HEAD_BYTES + TAIL_BYTES {
+    if length < HEADER_BYTES + TAIL_BYTES {
         return Err(damaged("it is truncated"));
     }
     let read = |offset, length| disk.read_range(name, offset, length).map_err(failed);
-    let (found, tail) = (read(0, HEAD_BYTES)?, read(length - TAIL_BYTES, TAIL_BYTES)?);
+    let (found, tail) = (read(0, HEADER_BYTES)?, read(length - TAIL_BYTES, TAIL_BYTES)?);
     let number = |bytes: &[u8]| u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
     if found[..4] != MAGIC || tail[8..] != MAGIC {
         return Err(damaged("its first or its last bytes are not those of a snapshot"));
@@ -183,19 +183,19 @@ pub(super) fn describe(disk: &dyn Disk, name: &str) -> Result<Snapshot, StorageE
         let detail = format!("its format has version {}, not {VERSION}", number(&found[4..]));
         return Err(StorageError::UnusableSnapshot { file: name.to_owned(), detail });
     }
-    let foot_length = u64::from(number(&tail));
-    let body_and_foot = length - HEAD_BYTES - TAIL_BYTES;
-    if foot_length > body_and_foot.min(MAX_FOOT_BYTES) {
-        return Err(damaged("its foot is longer than it is"));
+    let footer_length = u64::from(number(&tail));
+    let body_and_footer = length - HEADER_BYTES - TAIL_BYTES;
+    if footer_length > body_and_footer.min(MAX_FOOTER_BYTES) {
+        return Err(damaged("its footer is longer than the file"));
     }
-    let foot = read(length - TAIL_BYTES - foot_length, foot_length)?;
-    if crc32c::crc32c_append(crc32c::crc32c(&found), &foot) != number(&tail[4..]) {
-        return Err(damaged("the checksum of its foot is wrong"));
+    let footer = read(length - TAIL_BYTES - footer_length, footer_length)?;
+    if crc32c::crc32c_append(crc32c::crc32c(&found), &footer) != number(&tail[4..]) {
+        return Err(damaged("the checksum of its footer is wrong"));
     }
-    let snapshot: Snapshot = postcard::from_bytes(&foot)
-        .map_err(|error| damaged(&format!("its foot cannot be decoded: {error}")))?;
-    if snapshot.length_bytes != body_and_foot - foot_length {
-        return Err(damaged("its length is not what it says"));
+    let snapshot: Snapshot = postcard::from_bytes(&footer)
+        .map_err(|error| damaged(&format!("its footer cannot be decoded: {error}")))?;
+    if snapshot.length_bytes != body_and_footer - footer_length {
+        return Err(damaged("its length does not match its footer"));
     }
     Ok(snapshot)
 }

@@ -1,16 +1,16 @@
-//! Snapshot files: taking one, receiving one, reading parts of one, and finding the newest at the start.
+//! Snapshot files: writing, receiving, reading and recovery.
 //!
-//! A file is written under a temporary name, synced, renamed, and the directory is synced: under its final name there is
-//! either nothing or all of it. The name says what it contains: `snapshot-INDEX-TERM.snap`. The format is in `file`.
+//! A file is written under a temporary name, synced and renamed, and then the directory is synced. A file with a final
+//! name, `snapshot-INDEX-TERM.snap`, is therefore complete. `file` has the format.
 //!
-//! # What is done with a damaged one
+//! # Corruption
 //!
-//! A file with its final name had been durable, so damage means a failing medium. The newest snapshot stands for promises of
-//! this node (it has acknowledged what is in it, and perhaps dropped the log). It is passed over, with a warning, only if the
-//! log alone, or an older snapshot and the log, still reach to where it ended; otherwise the node refuses to start, as it does
-//! for damage in the middle of the log (`docs/decisions/005-state-in-memory.md`).
+//! A file with a final name was once durable, so corruption means a failing medium. The node may have acknowledged the
+//! snapshot's entries and deleted them from its log. A corrupt snapshot is therefore skipped, with a warning, only if
+//! the log, alone or with an older snapshot, still covers it. Otherwise the node refuses to start, as for corruption in
+//! the middle of the log (`docs/decisions/005-state-in-memory.md`).
 //!
-//! Complexity: O(bytes) for everything; no copy of the whole is in memory, apart from the state machine itself.
+//! Complexity: O(bytes). Files are streamed, never held in memory as a whole.
 
 mod file;
 #[cfg(test)]
@@ -25,14 +25,14 @@ use crate::disk::{Disk, StorageError};
 use crate::machine::{Machine, MachineOptions, MachineSnapshot};
 use file::{Body, BodyReader};
 
-/// The name of the file of a snapshot.
+/// Returns the file name of a snapshot.
 pub fn snapshot_name(index: LogIndex, term: Term) -> String {
     format!("snapshot-{:020}-{:010}.snap", index.0, term.0)
 }
 
-/// The temporary name of one that is taken here.
+/// Temporary name of a local snapshot.
 const TAKING: &str = "snapshot-taking.tmp";
-/// The temporary name of one that is being received.
+/// Temporary name of an incoming snapshot.
 const RECEIVING: &str = "snapshot-receiving.tmp";
 
 /// The snapshot files of a node.
@@ -43,33 +43,32 @@ pub struct SnapshotStore {
     receiving: Option<Receiving>,
 }
 
-/// One that is being received.
 struct Receiving {
     snapshot: Snapshot,
     body: Body,
 }
 
-/// What came of a part that was received.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// The result of receiving a chunk.
+#[allow(missing_docs, reason = "the variants document their fields")]
 pub enum Received {
-    /// It is written, up to this byte.
+    /// The snapshot is written up to byte `end`.
     Part { end: u64 },
-    /// It is complete and durable: this is its state machine.
+    /// The snapshot is complete and durable, and decodes to this state machine.
     Whole(Box<Machine>),
-    /// It is complete, and not what was announced. It was dropped.
+    /// The snapshot failed verification and was discarded.
     Damaged,
 }
 
-/// What was found at the start.
+/// The snapshots found at startup.
 pub struct Found {
-    /// The newest snapshot that can be used, with its state machine.
+    /// The newest usable snapshot, with its state machine.
     pub newest: Option<(Snapshot, Machine)>,
-    /// What was passed over; to be logged as warnings.
-    pub passed_over: Vec<StorageError>,
+    /// The corrupt snapshots that were skipped; to be logged as warnings.
+    pub skipped: Vec<StorageError>,
 }
 
 impl SnapshotStore {
-    /// The snapshots on `disk`. Removes what is incomplete.
+    /// Opens the snapshots on `disk`, and removes incomplete ones.
     pub fn open(
         disk: Box<dyn Disk>,
         options: MachineOptions,
@@ -81,33 +80,33 @@ impl SnapshotStore {
         Ok(store)
     }
 
-    /// The newest snapshot that can be used beside a log with these entries.
+    /// Loads the newest usable snapshot, given the recovered log `entries`.
     pub fn find_newest(&mut self, entries: &[Entry]) -> Result<Found, StorageError> {
-        let mut passed_over = Vec::new();
+        let mut skipped = Vec::new();
         for (index, term) in self.listed()?.into_iter().rev() {
             let name = snapshot_name(index, term);
             match self.load(&name, index, term) {
                 Ok(found) => {
-                    self.check_passed_over(&passed_over, found.0.index(), entries)?;
-                    let passed_over = passed_over.into_iter().map(|(_, error)| error).collect();
-                    return Ok(Found { newest: Some(found), passed_over });
+                    self.check_skipped(&skipped, found.0.index(), entries)?;
+                    let skipped = skipped.into_iter().map(|(_, error)| error).collect();
+                    return Ok(Found { newest: Some(found), skipped });
                 }
-                Err(error @ StorageError::DamagedSnapshot { .. }) => passed_over.push(((index, term), error)),
+                Err(error @ StorageError::DamagedSnapshot { .. }) => skipped.push(((index, term), error)),
                 Err(error) => return Err(error),
             }
         }
-        self.check_passed_over(&passed_over, LogIndex(0), entries)?;
-        Ok(Found { newest: None, passed_over: passed_over.into_iter().map(|(_, error)| error).collect() })
+        self.check_skipped(&skipped, LogIndex(0), entries)?;
+        Ok(Found { newest: None, skipped: skipped.into_iter().map(|(_, error)| error).collect() })
     }
 
-    /// Whether the log, behind the snapshot of `base`, still has everything that the newest damaged snapshot had.
-    fn check_passed_over(
+    /// Checks that the log after `base` covers the newest skipped snapshot.
+    fn check_skipped(
         &self,
-        passed_over: &[((LogIndex, Term), StorageError)],
+        skipped: &[((LogIndex, Term), StorageError)],
         base: LogIndex,
         entries: &[Entry],
     ) -> Result<(), StorageError> {
-        let Some(((index, term), StorageError::DamagedSnapshot { file, detail, .. })) = passed_over.first()
+        let Some(((index, term), StorageError::DamagedSnapshot { file, detail, .. })) = skipped.first()
         else {
             return Ok(());
         };
@@ -119,13 +118,12 @@ impl SnapshotStore {
         Err(StorageError::IrreplaceableSnapshot { file: file.clone(), detail: detail.clone(), index: *index })
     }
 
-    /// Writes the state as it was at `point` and returns when it is durable. `go_on` is asked now and then; if it says no, the
-    /// snapshot is given up (`None`).
+    /// Durably writes the state at `point`. Polls `should_continue`, and returns `None` if that cancels the snapshot.
     pub fn take(
         &mut self,
         point: SnapshotPoint,
         machine: &MachineSnapshot,
-        go_on: &dyn Fn() -> bool,
+        should_continue: &dyn Fn() -> bool,
     ) -> Result<Option<Snapshot>, StorageError> {
         let name = snapshot_name(point.index, point.term);
         let mut temporary = TAKING;
@@ -135,19 +133,19 @@ impl SnapshotStore {
         }
         self.remove(temporary)?;
         let mut body = Body::begin(self.disk.as_mut(), temporary)?;
-        let mut writer = file::BodyWriter::new(&mut body, self.disk.as_mut(), go_on);
+        let mut writer = file::BodyWriter::new(&mut body, self.disk.as_mut(), should_continue);
         let written = machine.write_to(&mut writer).and_then(|()| writer.finish());
-        if !go_on() {
+        if !should_continue() {
             return Ok(None);
         }
         written.map_err(|source| StorageError::of("write to", temporary, source))?;
         let snapshot = Snapshot { point, length_bytes: body.length(), checksum: body.checksum() };
         body.end(self.disk.as_mut(), &snapshot)?;
-        self.give_name(temporary.to_owned(), &name)?;
+        self.sync_and_rename(temporary.to_owned(), &name)?;
         Ok(Some(snapshot))
     }
 
-    /// Keeps a part of a snapshot that is being received. `offset` 0 begins it again.
+    /// Writes a chunk of an incoming snapshot. An `offset` of 0 restarts the snapshot.
     pub fn receive(
         &mut self,
         snapshot: &Snapshot,
@@ -164,7 +162,7 @@ impl SnapshotStore {
             .as_mut()
             .filter(|receiving| receiving.snapshot == *snapshot && receiving.body.length() == offset);
         let Some(receiving) = expected else {
-            return Ok(Received::Damaged); // Never with a correct core; it sends all of it again.
+            return Ok(Received::Damaged); // Unreachable with a correct core. Triggers a full resend.
         };
         receiving.body.append(self.disk.as_mut(), data)?;
         let end = receiving.body.length();
@@ -174,7 +172,7 @@ impl SnapshotStore {
         self.complete()
     }
 
-    /// All bytes of the snapshot that is being received are there.
+    /// Verifies and commits a fully received snapshot.
     fn complete(&mut self) -> Result<Received, StorageError> {
         let Some(Receiving { snapshot, body }) = self.receiving.take() else { return Ok(Received::Damaged) };
         if (body.length(), body.checksum()) != (snapshot.length_bytes, snapshot.checksum) {
@@ -182,14 +180,14 @@ impl SnapshotStore {
             return Ok(Received::Damaged);
         }
         body.end(self.disk.as_mut(), &snapshot)?;
-        // It must be usable before it counts: the log may go because of it.
+        // Decode it before committing to it, because it may replace the log.
         let machine = self.restore(RECEIVING, &snapshot)?;
-        self.give_name(RECEIVING.to_owned(), &snapshot_name(snapshot.index(), snapshot.term()))?;
+        self.sync_and_rename(RECEIVING.to_owned(), &snapshot_name(snapshot.index(), snapshot.term()))?;
         Ok(Received::Whole(Box::new(machine)))
     }
 
-    /// A part of the durable snapshot of `index`; `None` if it was dropped. Before the first part, all of it is checked: what is
-    /// damaged here would be refused there, after every byte of it had been sent.
+    /// Reads a chunk of snapshot `index`, or returns `None` if that was dropped. The first chunk verifies the whole
+    /// file, so that corruption is found before the transfer instead of after it.
     pub fn read(&self, index: LogIndex, offset: u64, length: u64) -> Result<Option<Bytes>, StorageError> {
         let Some((_, term)) = self.listed()?.into_iter().find(|(found, _)| *found == index) else {
             return Ok(None);
@@ -198,11 +196,11 @@ impl SnapshotStore {
         if offset == 0 {
             self.check(&name)?;
         }
-        let bytes = self.disk.read_range(&name, file::HEAD_BYTES + offset, length);
+        let bytes = self.disk.read_range(&name, file::HEADER_BYTES + offset, length);
         bytes.map(|bytes| Some(Bytes::from(bytes))).map_err(|source| StorageError::of("read", &name, source))
     }
 
-    /// Whether a complete file is what was written.
+    /// Verifies the checksum of a complete file.
     fn check(&self, name: &str) -> Result<(), StorageError> {
         let snapshot = file::describe(self.disk.as_ref(), name)?;
         let mut body = BodyReader::new(self.disk.as_ref(), name, snapshot.length_bytes);
@@ -213,7 +211,7 @@ impl SnapshotStore {
         Err(StorageError::damaged(name, "its checksum is wrong"))
     }
 
-    /// Removes the snapshots below `index`. That this be durable does not matter.
+    /// Removes the snapshots below `index`. The removal need not be durable.
     pub fn drop_below(&mut self, index: LogIndex) -> Result<(), StorageError> {
         for (old, term) in self.listed()?.into_iter().filter(|(found, _)| *found < index) {
             self.remove(&snapshot_name(old, term))?;
@@ -221,7 +219,7 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// What there is by the files' names, oldest first.
+    /// Returns the positions in the snapshot file names, oldest first.
     fn listed(&self) -> Result<Vec<(LogIndex, Term)>, StorageError> {
         let names = self.disk.list();
         let names = names.map_err(|source| StorageError::of("list", "the data directory", source))?;
@@ -237,18 +235,18 @@ impl SnapshotStore {
     fn load(&mut self, name: &str, index: LogIndex, term: Term) -> Result<(Snapshot, Machine), StorageError> {
         let snapshot = file::describe(self.disk.as_ref(), name)?;
         if (snapshot.index(), snapshot.term()) != (index, term) {
-            let detail = format!("it says that it is of entry {}", snapshot.index());
+            let detail = format!("its footer names entry {}", snapshot.index());
             return Err(StorageError::damaged(name, &detail));
         }
         let machine = self.restore(name, &snapshot)?;
         Ok((snapshot, machine))
     }
 
-    /// The state machine in a complete file.
+    /// Decodes the state machine in a complete file.
     fn restore(&self, name: &str, snapshot: &Snapshot) -> Result<Machine, StorageError> {
         let mut body = BodyReader::new(self.disk.as_ref(), name, snapshot.length_bytes);
         let restored = Machine::restore(&mut body, snapshot.index(), self.options, self.defects);
-        // The checksum first: what a damaged snapshot decodes to says nothing.
+        // Check the checksum first: a decoding error in a corrupt file is only a symptom.
         let rest = io::copy(&mut body, &mut io::sink());
         rest.map_err(|source| StorageError::of("read", name, source))?;
         if body.checksum() != snapshot.checksum {
@@ -260,8 +258,8 @@ impl SnapshotStore {
         })
     }
 
-    /// Gives a complete and synced file its final name, durably.
-    fn give_name(&mut self, temporary: String, name: &str) -> Result<(), StorageError> {
+    /// Syncs a complete file and durably gives it its final name.
+    fn sync_and_rename(&mut self, temporary: String, name: &str) -> Result<(), StorageError> {
         self.disk.sync(&temporary).map_err(|source| StorageError::of_sync(&temporary, source))?;
         if temporary != name {
             self.disk

@@ -1,4 +1,4 @@
-//! Tests of snapshot files on a disk that loses, tears and fails.
+//! Tests of snapshot files on the simulated disk.
 
 use labrys_raft::{Input, Membership, NodeId, Payload};
 
@@ -32,21 +32,21 @@ fn open_with(disk: &SimulatedDisk, defects: Defects) -> SnapshotStore {
 
 fn take(store: &mut SnapshotStore, index: u64) -> Result<Snapshot, StorageError> {
     let taken = store.take(point(index), &machine(index).snapshot(), &|| true)?;
-    Ok(taken.expect("nobody gave it up"))
+    Ok(taken.expect("it was not cancelled"))
 }
 
-/// The index of the newest one that is found beside these entries, and how many were passed over.
+/// Returns the index of the snapshot recovered with these log entries, and the number skipped.
 fn newest(disk: &SimulatedDisk, entries: &[Entry]) -> Result<(u64, usize), StorageError> {
     let found = open(disk).find_newest(entries)?;
     let index = found.newest.map_or(0, |(snapshot, machine)| {
         assert_eq!(machine.applied(), snapshot.index());
         snapshot.index().0
     });
-    Ok((index, found.passed_over.len()))
+    Ok((index, found.skipped.len()))
 }
 
 #[test]
-fn what_was_taken_is_found_again_and_the_newest_counts() {
+fn recovery_finds_the_newest_snapshot() {
     let disk = SimulatedDisk::new();
     let mut store = open(&disk);
     take(&mut store, 4).unwrap();
@@ -60,7 +60,7 @@ fn what_was_taken_is_found_again_and_the_newest_counts() {
 }
 
 #[test]
-fn a_snapshot_is_there_as_a_whole_or_not_at_all_wherever_its_writer_dies() {
+fn snapshot_is_atomic_at_every_crash_point() {
     let mut kills = 0;
     for operations in 0..20 {
         for kept in [0, 1, 1000] {
@@ -72,17 +72,18 @@ fn a_snapshot_is_there_as_a_whole_or_not_at_all_wherever_its_writer_dies() {
             let was_killed = disk.start_process();
             kills += usize::from(was_killed);
             disk.lose_power(&mut |limit| limit.min(kept));
-            let (index, passed_over) = newest(&disk, &[]).unwrap();
-            assert_eq!(passed_over, 0, "{operations} {kept}");
+            let (index, skipped) = newest(&disk, &[]).unwrap();
+            assert_eq!(skipped, 0, "{operations} {kept}");
             assert!(index == 9 || (index == 4 && outcome.is_err()), "{operations} {kept}: {index}");
         }
     }
-    // Removing what is not there is no operation; creating, head, body, foot, sync, rename and directory are.
-    assert_eq!(kills, 3 * 7, "every operation was a place to die");
+    // Seven operations: create, header, body, footer, sync, rename, directory sync. Removing a missing file does not
+    // count.
+    assert_eq!(kills, 3 * 7, "every operation was a crash point");
 }
 
 #[test]
-fn with_snapshot_not_atomic_file_a_half_written_one_stands_in_the_place_of_a_whole_one() {
+fn with_snapshot_not_atomic_file_a_partial_snapshot_replaces_a_complete_one() {
     let disk = SimulatedDisk::new();
     let mut store = open_with(&disk, Defects::NONE.with(Defect::SnapshotNotAtomicFile));
     take(&mut store, 4).unwrap();
@@ -126,7 +127,7 @@ fn any_flipped_bit_is_noticed_and_refused_unless_the_log_has_everything() {
 }
 
 #[test]
-fn an_older_one_and_the_log_take_the_place_of_a_damaged_one() {
+fn older_snapshot_and_log_replace_a_corrupt_snapshot() {
     let disk = SimulatedDisk::new();
     let mut store = open(&disk);
     take(&mut store, 4).unwrap();
@@ -137,13 +138,13 @@ fn an_older_one_and_the_log_take_the_place_of_a_damaged_one() {
     assert!(matches!(newest(&disk, &from(6)), Err(StorageError::IrreplaceableSnapshot { .. })));
 }
 
-/// The bytes of a snapshot, as they are sent.
+/// Returns a snapshot's body.
 fn bytes_of(store: &SnapshotStore, snapshot: &Snapshot) -> Bytes {
     store.read(snapshot.index(), 0, snapshot.length_bytes).unwrap().unwrap()
 }
 
 #[test]
-fn what_is_received_in_parts_is_durable_and_usable_when_the_last_part_is_there() {
+fn received_snapshot_is_durable_and_usable_after_the_last_chunk() {
     let leader = SimulatedDisk::new();
     let mut store = open(&leader);
     let snapshot = take(&mut store, 9).unwrap();
@@ -166,7 +167,7 @@ fn what_is_received_in_parts_is_durable_and_usable_when_the_last_part_is_there()
 }
 
 #[test]
-fn what_is_received_damaged_or_not_to_its_end_leaves_nothing() {
+fn corrupt_or_incomplete_received_snapshot_leaves_no_file() {
     let mut store = open(&SimulatedDisk::new());
     let snapshot = take(&mut store, 9).unwrap();
     let mut bytes = bytes_of(&store, &snapshot).to_vec();
@@ -181,7 +182,7 @@ fn what_is_received_damaged_or_not_to_its_end_leaves_nothing() {
 }
 
 #[test]
-fn one_that_is_given_up_leaves_nothing_that_counts() {
+fn cancelled_snapshot_is_not_recovered() {
     let disk = SimulatedDisk::new();
     let given_up = open(&disk).take(point(4), &machine(4).snapshot(), &|| false).unwrap();
     assert_eq!((given_up, newest(&disk, &[]).unwrap()), (None, (0, 0)));

@@ -1,10 +1,10 @@
-//! One frame: a head of 20 bytes, then the payload in postcard.
+//! One frame: a 20-byte header, then the payload in postcard.
 //!
 //! ```text
-//! magic u32 │ payload length u32 │ frame number u64 │ CRC32C u32 of all of the frame but itself │ payload
+//! magic u32 │ payload length u32 │ frame number u64 │ CRC32C u32 of the rest of the frame │ payload
 //! ```
 //!
-//! Numbers are little-endian. Frame numbers run through all segments from 1 without gaps.
+//! Numbers are little-endian. Frames are numbered consecutively from 1, across segments.
 
 use std::borrow::Cow;
 
@@ -14,30 +14,30 @@ use serde::{Deserialize, Serialize};
 use crate::disk::StorageError;
 
 /// Bytes before the payload.
-pub(super) const HEAD_BYTES: usize = 20;
+pub(super) const HEADER_BYTES: usize = 20;
 const MAGIC: [u8; 4] = *b"LbrW";
 
-/// What a frame carries.
+/// The content of a frame.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum FramePayload<'a> {
-    /// The first frame of a segment, with what is still needed of the segments before it.
+    /// The segment header. It repeats the state needed if earlier segments are deleted.
     Segment { version: u32, node: NodeId, segment: u64, next_index: LogIndex, hard_state: HardState },
     /// Changes of the log and the hard state, in order.
     Changes(Cow<'a, [PersistBatch]>),
 }
 
-/// Writes frame `number` into `buffer`, whose content is dropped and whose memory is used again.
+/// Encodes frame `number`, reusing the allocation of `buffer`.
 pub(super) fn encode(
     number: u64,
     payload: &FramePayload<'_>,
     mut buffer: Vec<u8>,
 ) -> Result<Vec<u8>, StorageError> {
     buffer.clear();
-    buffer.extend_from_slice(&[0; HEAD_BYTES]);
+    buffer.extend_from_slice(&[0; HEADER_BYTES]);
     // Serialisation into memory cannot fail for these types: they hold no maps of unknown length and no floats.
     let mut buffer =
         postcard::to_extend(payload, buffer).map_err(|_| StorageError::TooLarge { length: usize::MAX })?;
-    let length = buffer.len() - HEAD_BYTES;
+    let length = buffer.len() - HEADER_BYTES;
     let length_u32 = u32::try_from(length).map_err(|_| StorageError::TooLarge { length })?;
     buffer[0..4].copy_from_slice(&MAGIC);
     buffer[4..8].copy_from_slice(&length_u32.to_le_bytes());
@@ -48,7 +48,7 @@ pub(super) fn encode(
 }
 
 fn checksum(frame: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&frame[..16]), &frame[HEAD_BYTES..])
+    crc32c::crc32c_append(crc32c::crc32c(&frame[..16]), &frame[HEADER_BYTES..])
 }
 
 /// A frame found in a file.
@@ -58,28 +58,30 @@ pub(super) struct Found<'a> {
     pub length: usize,
 }
 
-/// The frame at the start of `bytes`, or what is wrong there.
+/// Decodes the frame at the start of `bytes`.
 pub(super) fn decode(bytes: &[u8], defects: Defects) -> Result<Found<'_>, &'static str> {
-    let Some(head) = bytes.first_chunk::<HEAD_BYTES>() else {
-        return Err("the head of the record is truncated");
+    let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
+        return Err("the record header is truncated");
     };
-    if head[0..4] != MAGIC {
+    if header[0..4] != MAGIC {
         return Err("no record begins here");
     }
-    let length = u32::from_le_bytes([head[4], head[5], head[6], head[7]]) as usize;
-    let number =
-        u64::from_le_bytes([head[8], head[9], head[10], head[11], head[12], head[13], head[14], head[15]]);
-    let crc = u32::from_le_bytes([head[16], head[17], head[18], head[19]]);
-    let Some(frame) = HEAD_BYTES.checked_add(length).and_then(|end| bytes.get(..end)) else {
+    let length = u32::from_le_bytes([header[4], header[5], header[6], header[7]]) as usize;
+    let number = u64::from_le_bytes([
+        header[8], header[9], header[10], header[11], header[12], header[13], header[14], header[15],
+    ]);
+    let crc = u32::from_le_bytes([header[16], header[17], header[18], header[19]]);
+    let Some(frame) = HEADER_BYTES.checked_add(length).and_then(|end| bytes.get(..end)) else {
         return Err("the record is truncated");
     };
     if checksum(frame) != crc && !defects.has(Defect::TornTailIgnored) {
         return Err("the checksum of the record is wrong");
     }
-    Ok(Found { number, payload: &frame[HEAD_BYTES..], length: frame.len() })
+    Ok(Found { number, payload: &frame[HEADER_BYTES..], length: frame.len() })
 }
 
-/// Whether an intact frame with a number above `after` begins anywhere in `bytes`. O(bytes), unless magic numbers abound.
+/// Returns whether `bytes` contains an intact frame numbered above `after`. O(bytes), unless the magic number is
+/// frequent.
 pub(super) fn any_intact(bytes: &[u8], after: u64) -> bool {
     let starts = bytes.windows(MAGIC.len()).enumerate().filter(|(_, window)| *window == MAGIC);
     starts

@@ -5,22 +5,22 @@
 //!
 //! - entries and hard state that belong together are found together after a crash, or not at all;
 //! - a damaged frame with a good frame behind it *had been* durable. That is a failing medium, not a torn write, and it is
-//!   refused ([`StorageError::CorruptLog`]): cutting the log there would silently forget what this node has promised (Alagappan
+//!   refused ([`StorageError::CorruptLog`]): cutting the log there would silently lose votes and acknowledged entries (Alagappan
 //!   et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018). A damaged frame with nothing behind it is
 //!   taken for the write that the crash interrupted, and cut off with a warning. A medium that damages the very last
 //!   frame after it had been synced cannot be told from that; it is the known limit of a log without a second copy.
 //!
-//! Frames live in segments, `wal-0000000001-00000000000000000001.log` and so on: the number of the segment, and the index of
-//! the entry that came next when it was begun. A segment is synced before the next is created, and the directory is synced
-//! before the first group is written to the new one. Reopening reads everything, O(size of the log), and syncs the last
-//! segment and the directory.
+//! Frames are stored in segments such as `wal-0000000001-00000000000000000001.log`, named by the segment's number and
+//! the next log index at its creation. A segment is synced before the next is created, and the directory is synced
+//! before the first group is written to the new one. Reopening reads the whole log, and syncs the last segment and the
+//! directory.
 //!
 //! # Compaction
 //!
-//! [`Wal::compact`] drops whole segments from the front, those whose entries are all in a durable snapshot. The head of each
-//! segment therefore repeats the hard state, and nothing else of what came before is needed: a truncation in a later segment
-//! reaches back to what was dropped only if it was overwritten since, because what is in a snapshot was committed.
-//! Segments are removed one by one, oldest first, each removal durable before the next, so that a crash leaves no hole.
+//! [`Wal::compact`] deletes the oldest segments whose entries are all in a durable snapshot. Each segment header
+//! repeats the hard state, and nothing else is needed from earlier segments: snapshotted entries are committed, so a
+//! later truncation can reach into a deleted segment only for entries that have since been overwritten. Segments are
+//! deleted oldest first, each durably before the next, so that a crash leaves no gap.
 //!
 //! [`PersistBatch`]: labrys_raft::PersistBatch
 
@@ -39,19 +39,19 @@ pub use recovery::Repair;
 use crate::disk::{Disk, StorageError};
 use frame::FramePayload;
 
-/// The version of the format, in the head of every segment.
+/// The format version, stored in every segment header.
 pub const FORMAT_VERSION: u32 = 2;
 
-/// How the log is laid out.
+/// Log configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct WalOptions {
-    /// A new segment is begun when the current one has reached this size.
+    /// Size at which a new segment is started.
     pub segment_bytes: u64,
-    /// Bugs switched on.
+    /// Enabled defects.
     pub defects: Defects,
 }
 
-/// A segment: its file, and how far its entries go.
+/// A segment file.
 #[derive(Clone, Debug, Default)]
 struct Segment {
     number: u64,
@@ -61,37 +61,37 @@ struct Segment {
     last_index: LogIndex,
 }
 
-/// The open log. After the first error it refuses everything: what the disk holds is then unknown.
+/// The open log. After the first error it refuses all operations, because the disk's contents are then unknown.
 pub struct Wal {
     disk: Box<dyn Disk>,
     node: NodeId,
     options: WalOptions,
-    /// Those that are written no more, oldest first.
+    /// The full segments, oldest first.
     closed: VecDeque<Segment>,
     segment: Segment,
     next_frame: u64,
-    /// The entry that comes next.
+    /// Index of the next entry.
     next_index: LogIndex,
-    /// The one written last.
+    /// The last hard state written.
     hard_state: HardState,
-    /// One that waits for the next group (a defect).
-    put_off: Option<HardState>,
+    /// Defect: a hard state deferred to the next group.
+    deferred: Option<HardState>,
     failed: bool,
     buffer: Vec<u8>,
 }
 
-/// What opening a log gave.
+/// The result of [`Wal::open`].
 pub struct Opened {
-    /// The log, ready to be written to.
+    /// The log, open for writing.
     pub wal: Wal,
-    /// What it held.
+    /// The recovered entries and hard state.
     pub recovered: Recovered,
-    /// What had to be repaired; to be logged as warnings.
+    /// The repairs made; to be logged as warnings.
     pub repairs: Vec<Repair>,
 }
 
-/// A defect: takes the hard state out, puts `earlier` in its place, and gives what it took.
-fn put_off_hard_state(batches: &mut [PersistBatch], earlier: Option<HardState>) -> Option<HardState> {
+/// Defect: replaces the hard state in `batches` with `earlier`, and returns the replaced one.
+fn defer_hard_state(batches: &mut [PersistBatch], earlier: Option<HardState>) -> Option<HardState> {
     let latest = batches.iter_mut().filter_map(|batch| batch.hard_state.take()).last();
     if let Some(first) = batches.first_mut() {
         first.hard_state = earlier;
@@ -99,14 +99,14 @@ fn put_off_hard_state(batches: &mut [PersistBatch], earlier: Option<HardState>) 
     latest
 }
 
-/// The name of the file of a segment that was begun when `next_index` was the index of the next entry.
+/// Returns the file name of a segment that starts at log index `next_index`.
 pub fn segment_name(segment: u64, next_index: LogIndex) -> String {
     format!("wal-{segment:010}-{:020}.log", next_index.0)
 }
 
 impl Wal {
-    /// Opens the log of `node` on `disk`, repairs a torn tail, and begins the log if there is none. What it returns is durable,
-    /// also if a process that died had written it and not synced it.
+    /// Opens the log of `node`, creating it or repairing a torn tail as needed. Everything returned is durable, even if
+    /// a crashed process wrote it without syncing.
     pub fn open(disk: Box<dyn Disk>, node: NodeId, options: WalOptions) -> Result<Opened, StorageError> {
         let mut disk = disk;
         let mut found = recovery::recover(disk.as_mut(), node, options.defects)?;
@@ -121,7 +121,7 @@ impl Wal {
             next_frame: found.next_frame,
             next_index: found.next_index,
             hard_state: found.hard_state,
-            put_off: None,
+            deferred: None,
             failed: false,
             buffer: Vec::new(),
         };
@@ -145,7 +145,7 @@ impl Wal {
         }
         let mut changes = Cow::Borrowed(batches);
         if self.options.defects.has(Defect::HardStateAndEntriesNotAtomic) {
-            self.put_off = put_off_hard_state(changes.to_mut(), self.put_off.take());
+            self.deferred = defer_hard_state(changes.to_mut(), self.deferred.take());
         }
         self.write_frame(&FramePayload::Changes(changes))?;
         batches.iter().for_each(|batch| self.note(batch));
@@ -159,8 +159,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Drops the oldest of these segments; false: there is none. For who has something to do in between: removing a large
-    /// file takes a while.
+    /// Deletes the oldest such segment, and returns false if there is none. Lets the caller interleave writes with slow
+    /// deletions.
     pub fn compact_one(&mut self, up_to: LogIndex) -> Result<bool, StorageError> {
         if self.failed {
             return Err(StorageError::FailedBefore);
@@ -177,8 +177,7 @@ impl Wal {
         Ok(true)
     }
 
-    /// Begins a new segment, however small the present one is, so that the present one can be dropped when its entries are not needed
-    /// any more.
+    /// Starts a new segment regardless of size, so that the current one can be compacted.
     pub fn rotate(&mut self) -> Result<(), StorageError> {
         if self.failed {
             return Err(StorageError::FailedBefore);
@@ -189,7 +188,7 @@ impl Wal {
         Ok(())
     }
 
-    /// The size of all segments.
+    /// Returns the total size of all segments.
     pub fn bytes(&self) -> u64 {
         self.closed.iter().map(|segment| segment.bytes).sum::<u64>() + self.segment.bytes
     }

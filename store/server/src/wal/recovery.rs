@@ -1,11 +1,12 @@
-//! Reading the log back, mending what a crash left at its end, and making sure that it is durable.
+//! Log recovery: reads the segments, repairs a torn tail, and makes the result durable.
 //!
-//! What can be read need not be durable: if only the process died, between a write and its sync, the next one finds in the
-//! page cache what no disk holds yet; and after a sync that *failed*, it finds what no later sync will ever write, for the kernel
-//! has marked those pages as clean (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020). The node acknowledges
-//! what it finds, so the last segment is written again here, into a file that takes its place when it is durable, before anyone
-//! sees it; the segments before it were synced before it was begun. (The simulator found what a mere sync left: zeros in the middle
-//! of the log, after a loss of power.)
+//! Readable data is not necessarily durable. After a process crash between a write and its sync, the data is only in
+//! the page cache. After a *failed* sync, no later sync will write it, because the kernel has marked those pages clean
+//! (Rebello et al., *Can Applications Recover from fsync Failures?*, ATC 2020).
+//!
+//! The node acknowledges whatever it recovers, so recovery rewrites the last segment into a new file and atomically
+//! replaces it. Earlier segments were synced before it was created. With a plain sync instead, the simulator found
+//! zeros in the middle of the log after a power loss.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,15 +17,16 @@ use super::frame::{self, FramePayload};
 use super::{FORMAT_VERSION, Segment};
 use crate::disk::{Disk, StorageError};
 
-/// The end of the log was no intact record, and nothing intact followed it: it was cut off. If it was a write that a crash had interrupted,
-/// this node has promised nothing that rests on it, since it promises after the sync. If the medium has damaged the last record that
-/// was synced, it may have: the two cannot be told apart.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// The truncation of an invalid record at the end of the log.
+///
+/// If it was a torn write, nothing depended on it, because the node acknowledges only after a sync. If the medium
+/// corrupted the last synced record, acknowledged data is lost. The two cases are indistinguishable.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
     pub file: String,
     pub offset: u64,
-    /// How many bytes were cut off.
+    /// Number of bytes truncated.
     pub dropped_bytes: u64,
     pub detail: String,
 }
@@ -40,10 +42,10 @@ impl fmt::Display for Repair {
     }
 }
 
-/// What was found. No segment: a first one must be begun.
+/// The recovered log. If `segments` is empty, the caller must create the first one.
 pub(super) struct RecoveredLog {
     pub hard_state: HardState,
-    /// Consecutive; the first is not 1 if segments were dropped, or the log begins behind a snapshot.
+    /// Consecutive entries. They start after 1 if the log was compacted or reset by a snapshot.
     pub entries: Vec<Entry>,
     pub repairs: Vec<Repair>,
     pub segments: VecDeque<Segment>,
@@ -55,7 +57,7 @@ struct Reader {
     node: NodeId,
     defects: Defects,
     log: RecoveredLog,
-    /// A segment has been read.
+    /// Whether a segment header has been read.
     has_begun: bool,
 }
 
@@ -78,7 +80,7 @@ pub(super) fn recover(
     let last = segments.last().map(|segment| segment.number);
     for segment in segments {
         if !reader.log.repairs.is_empty() {
-            // A defect: only the last segment can be repaired, but an earlier one was.
+            // Reached only with a defect that truncated an earlier segment.
             disk.remove(&segment.name).map_err(|source| StorageError::of("remove", &segment.name, source))?;
             continue;
         }
@@ -89,11 +91,11 @@ pub(super) fn recover(
     Ok(reader.log)
 }
 
-/// The file into which the last segment is written again.
+/// Temporary name for the rewritten last segment.
 const REWRITTEN: &str = "wal-rewritten.tmp";
 
-/// Makes what was found durable: the last segment, unless there is none, and the names. A crash in the middle leaves the old file, and
-/// perhaps a part of the new one. O(size of a segment).
+/// Makes the last segment and the directory durable, in O(segment size). A crash leaves the old file and possibly a
+/// partial new one.
 fn make_durable(disk: &mut dyn Disk, last: Option<&Segment>) -> Result<(), StorageError> {
     if let Some(Segment { name, .. }) = last {
         let content = disk.read(name).map_err(|source| StorageError::of("read", name, source))?;
@@ -107,7 +109,7 @@ fn make_durable(disk: &mut dyn Disk, last: Option<&Segment>) -> Result<(), Stora
     disk.sync_directory().map_err(|source| StorageError::of_sync("the data directory", source))
 }
 
-/// The segments by their files' names, in order. Those at the front may have been dropped.
+/// Lists the segments in order and checks for gaps. The oldest ones may have been compacted.
 fn segments(disk: &dyn Disk) -> Result<Vec<Segment>, StorageError> {
     let names = disk.list().map_err(|source| StorageError::of("list", "the data directory", source))?;
     let mut segments: Vec<Segment> = names.iter().filter_map(|name| segment_of(name)).collect();
@@ -144,7 +146,7 @@ impl Reader {
         while offset < bytes.len() {
             match frame::decode(&bytes[offset..], self.defects) {
                 Ok(found) => {
-                    if let Some(detail) = self.take_frame(&mut segment, offset, &found)? {
+                    if let Some(detail) = self.replay_frame(&mut segment, offset, &found)? {
                         return corrupt(offset, detail);
                     }
                     offset += found.length;
@@ -170,7 +172,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Cuts the last segment at `offset`; removes it if nothing is left, as if it had never been begun. To be synced.
+    /// Truncates the last segment at `offset`, or removes it if that leaves nothing. Does not sync.
     fn cut(
         &mut self,
         disk: &mut dyn Disk,
@@ -196,17 +198,17 @@ impl Reader {
         Ok(())
     }
 
-    /// Takes one intact frame over; gives what is wrong with it, if anything.
-    fn take_frame(
+    /// Replays one intact frame. Returns a description if it is inconsistent with the log so far.
+    fn replay_frame(
         &mut self,
         segment: &mut Segment,
         offset: usize,
         found: &frame::Found<'_>,
     ) -> Result<Option<String>, StorageError> {
-        // Of the first segment that is left, any number may be the first.
+        // The oldest remaining segment may start with any frame number.
         if self.has_begun && found.number != self.log.next_frame {
             return Ok(Some(format!(
-                "record {} is here in the place of record {}",
+                "found record {} instead of record {}",
                 found.number, self.log.next_frame
             )));
         }
@@ -227,7 +229,7 @@ impl Reader {
                 Err(StorageError::OtherNode { file: segment.name.clone(), found: node, expected: self.node })
             }
             FramePayload::Segment { segment: written, .. } if written != segment.number || offset != 0 => {
-                Ok(Some(format!("the head of segment {written} is here")))
+                Ok(Some(format!("unexpected header of segment {written}")))
             }
             FramePayload::Segment { next_index, hard_state, .. } => {
                 self.log.hard_state = hard_state;
@@ -236,31 +238,28 @@ impl Reader {
                 }
                 Ok(None)
             }
-            FramePayload::Changes(_) if offset == 0 => Ok(Some("the segment has no head".to_owned())),
+            FramePayload::Changes(_) if offset == 0 => Ok(Some("the segment has no header".to_owned())),
             FramePayload::Changes(changes) => {
-                Ok(changes.into_owned().into_iter().find_map(|change| self.take_change(segment, change)))
+                Ok(changes.into_owned().into_iter().find_map(|change| self.replay_batch(segment, change)))
             }
         }
     }
 
-    fn take_change(&mut self, segment: &mut Segment, change: PersistBatch) -> Option<String> {
+    fn replay_batch(&mut self, segment: &mut Segment, change: PersistBatch) -> Option<String> {
         let log = &mut self.log;
         if let Some(index) = change.reset_after {
             log.entries.clear();
             log.next_index = index.next();
         }
         if let Some(from) = change.truncate_from {
-            // What is before the first entry that is left was dropped with its segment.
+            // Entries before the first remaining one were deleted with their segment.
             let kept = log.entries.first().map_or(0, |first| from.0.saturating_sub(first.index.0));
             log.entries.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
             log.next_index = log.next_index.min(from);
         }
         for entry in change.entries {
             if entry.index != log.next_index {
-                return Some(format!(
-                    "entry {} is here in the place of entry {}",
-                    entry.index, log.next_index
-                ));
+                return Some(format!("found entry {} instead of entry {}", entry.index, log.next_index));
             }
             log.next_index = entry.index.next();
             segment.last_index = segment.last_index.max(entry.index);

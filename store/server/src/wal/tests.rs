@@ -1,4 +1,4 @@
-//! Tests of the log on a disk that loses, tears and fails.
+//! Tests of the log on the simulated disk.
 
 use bytes::Bytes;
 use labrys_raft::{Entry, HardState, LogIndex, NodeId, Payload, PersistBatch, Recovered, Sequence, Term};
@@ -32,7 +32,7 @@ fn open_error(disk: &SimulatedDisk) -> StorageError {
     Wal::open(Box::new(disk.clone()), NODE, SMALL).err().unwrap()
 }
 
-/// Twenty groups of one entry each, in several segments.
+/// Writes twenty groups of one entry each, across several segments.
 fn write_twenty(disk: &SimulatedDisk) -> Wal {
     let mut wal = open(disk).wal;
     for index in 1..=20 {
@@ -70,7 +70,7 @@ fn a_group_of_batches_costs_one_sync() {
 }
 
 #[test]
-fn a_torn_tail_is_cut_off_with_a_warning_and_the_log_goes_on() {
+fn torn_tail_is_truncated_with_a_warning_and_writes_continue() {
     let mut disk = SimulatedDisk::new();
     let mut wal = open(&disk).wal;
     wal.write(&[batch(1, vec![entry(1, 1, 8)])]).unwrap();
@@ -83,7 +83,7 @@ fn a_torn_tail_is_cut_off_with_a_warning_and_the_log_goes_on() {
 }
 
 #[test]
-fn a_segment_whose_first_frame_never_arrived_is_begun_again() {
+fn empty_last_segment_is_recreated() {
     let mut disk = SimulatedDisk::new();
     let mut wal = open(&disk).wal;
     wal.write(&[batch(1, vec![entry(1, 1, 8)])]).unwrap();
@@ -148,7 +148,7 @@ fn the_log_of_another_node_is_refused() {
 }
 
 #[test]
-fn a_full_disk_and_a_failed_sync_are_told_apart_and_end_the_log() {
+fn full_disk_and_failed_sync_are_distinct_fatal_errors() {
     for (kind, sync) in [(FailureKind::NoSpace, false), (FailureKind::InputOutput, true)] {
         let disk = SimulatedDisk::new();
         let mut wal = open(&disk).wal;
@@ -172,7 +172,7 @@ fn a_full_disk_and_a_failed_sync_are_told_apart_and_end_the_log() {
 }
 
 #[test]
-fn compaction_drops_whole_segments_and_what_is_left_is_found_again_with_the_hard_state() {
+fn compaction_deletes_whole_segments_and_preserves_the_hard_state() {
     let disk = SimulatedDisk::new();
     let mut wal = open(&disk).wal;
     for index in 1..=20 {
@@ -197,7 +197,7 @@ fn compaction_drops_whole_segments_and_what_is_left_is_found_again_with_the_hard
 }
 
 #[test]
-fn a_process_that_dies_while_it_compacts_leaves_a_log_without_a_hole() {
+fn crash_during_compaction_leaves_no_gap() {
     for operations in 0..12 {
         for kept in [0, 1, 100] {
             let disk = SimulatedDisk::new();
@@ -215,7 +215,7 @@ fn a_process_that_dies_while_it_compacts_leaves_a_log_without_a_hole() {
 }
 
 #[test]
-fn a_log_that_begins_again_after_a_snapshot_is_recovered() {
+fn log_reset_by_a_snapshot_is_recovered() {
     let disk = SimulatedDisk::new();
     let mut wal = open(&disk).wal;
     wal.write(&[batch(1, vec![entry(1, 1, 8), entry(2, 1, 8)])]).unwrap();
@@ -244,7 +244,7 @@ fn with_no_dir_fsync_a_segment_vanishes_in_a_loss_of_power() {
     let disk = three_groups(Defect::NoDirFsync, 0);
     assert!(open(&disk).recovered.entries.len() < 3, "entries that were durable are gone");
     let disk = three_groups(Defect::SnapshotNotAtomicFile, 0);
-    assert_eq!(open(&disk).recovered.entries.len(), 3, "a defect that is none of the log's changes nothing");
+    assert_eq!(open(&disk).recovered.entries.len(), 3, "an unrelated defect changes nothing");
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn with_hard_state_and_entries_not_atomic_the_entries_outlive_their_term() {
 }
 
 #[test]
-fn with_mid_log_corruption_truncates_what_was_acknowledged_is_cut_off() {
+fn with_mid_log_corruption_truncates_acknowledged_entries_are_lost() {
     let disk = SimulatedDisk::new();
     write_twenty(&disk);
     disk.flip_bit(&first_segment(), 100, 3);
@@ -272,7 +272,7 @@ fn with_torn_tail_ignored_a_torn_write_becomes_an_entry_that_was_never_written()
     disk.fail_syncs(FailureKind::InputOutput);
     wal.write(&[batch(2, vec![entry(2, 1, 200)])]).unwrap_err();
     disk.start_process();
-    // Of the write that the crash interrupted, a part was never written.
+    // Simulate a torn write.
     let end = disk.read(&first_segment()).unwrap().len();
     (end - 60..end - 50).for_each(|offset| disk.flip_bit(&first_segment(), offset, 1));
     let with_defect = open_with(&disk, Defect::TornTailIgnored).unwrap().recovered.entries;
@@ -286,13 +286,13 @@ fn with_disk_full_swallowed_a_write_that_failed_is_acknowledged_and_gone() {
     let mut wal = open_with(&disk, Defect::DiskFullSwallowed).unwrap().wal;
     wal.write(&[batch(1, vec![entry(1, 1, 8)])]).unwrap();
     disk.fail_appends(FailureKind::NoSpace);
-    wal.write(&[batch(2, vec![entry(2, 1, 8)])]).expect("it says that all is well");
+    wal.write(&[batch(2, vec![entry(2, 1, 8)])]).expect("the defect hides the error");
     disk.start_process();
     assert_eq!(open(&disk).recovered.entries, [entry(1, 1, 8)]);
 }
 
 #[test]
-fn with_fsync_failure_retry_a_second_sync_acknowledges_what_the_first_has_dropped() {
+fn with_fsync_failure_retry_a_second_sync_acknowledges_dropped_data() {
     for (defect, acknowledged) in [(Some(Defect::FsyncFailureRetry), true), (None, false)] {
         let disk = SimulatedDisk::new();
         let options = WalOptions { defects: defect.into_iter().collect(), ..SMALL };
@@ -305,8 +305,8 @@ fn with_fsync_failure_retry_a_second_sync_acknowledges_what_the_first_has_droppe
     }
 }
 
-/// A step of the property test: how many batches form the group, entries per batch, bytes per entry, how far back the
-/// first batch truncates.
+/// A step of the property test: batches in the group, entries per batch, bytes per entry, and entries that the first
+/// batch truncates.
 type Step = (usize, usize, usize, u64);
 
 fn group(step: Step, state: &Recovered, sequence: &mut u64) -> Vec<PersistBatch> {
@@ -327,7 +327,7 @@ fn group(step: Step, state: &Recovered, sequence: &mut u64) -> Vec<PersistBatch>
     group
 }
 
-/// Writes groups until the process dies of [`SimulatedDisk::kill_process_after`].
+/// Writes groups until [`SimulatedDisk::kill_process_after`] crashes the process.
 fn use_disk(disk: &SimulatedDisk, groups: u64) {
     let Ok(Opened { mut wal, recovered, .. }) = Wal::open(Box::new(disk.clone()), NODE, SMALL) else {
         return;
@@ -340,9 +340,9 @@ fn use_disk(disk: &SimulatedDisk, groups: u64) {
     }
 }
 
-/// A node that has opened its log acknowledges what it found there: entries to its leader, the vote to a candidate.
+/// A node acknowledges whatever it recovers, so recovery must make it durable.
 #[test]
-fn what_is_found_after_a_process_died_survives_a_loss_of_power_wherever_it_died() {
+fn recovered_state_survives_a_power_loss_for_every_crash_point() {
     const GROUPS: u64 = 6;
     let mut kills = 0;
     for first in 0..40 {
@@ -351,7 +351,7 @@ fn what_is_found_after_a_process_died_survives_a_loss_of_power_wherever_it_died(
             disk.kill_process_after(first);
             use_disk(&disk, GROUPS);
             kills += usize::from(disk.start_process());
-            // The second process dies soon, perhaps within its start; the third lives.
+            // The second process crashes early, possibly during recovery. The third survives.
             disk.kill_process_after(second);
             use_disk(&disk, 0);
             disk.start_process();
@@ -366,17 +366,16 @@ fn what_is_found_after_a_process_died_survives_a_loss_of_power_wherever_it_died(
         }
     }
     // The start syncs the directory; each of the two segments costs four operations, each of the six groups two.
-    assert_eq!(kills, 5 * (1 + 2 * 4 + 6 * 2), "every operation was a place to die");
+    assert_eq!(kills, 5 * (1 + 2 * 4 + 6 * 2), "every operation was a crash point");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// The states after each group are numbered. The process dies in the middle of group k, and then perhaps the power goes,
-    /// with any subset and tear of its bytes kept: recovery gives exactly the state after group k-1 or after group k, and
-    /// the log goes on from there.
+    /// The process crashes during group k, optionally followed by a power loss with any tearing. Recovery yields
+    /// exactly the state after group k-1 or k, and writing continues from there.
     #[test]
-    fn after_a_crash_everything_synced_is_found_and_nothing_half(
+    fn recovery_keeps_all_synced_groups_and_no_partial_one(
         steps in prop::collection::vec((1..4usize, 0..4usize, 0..120usize, 0..3u64), 1..12),
         crashes in prop::collection::vec(
             (0..12usize, any::<bool>(), prop::collection::vec(any::<u64>(), 1..40)),
@@ -416,7 +415,7 @@ proptest! {
 }
 
 #[test]
-fn a_log_that_is_rotated_can_be_dropped_to_its_last_segment_one_by_one_and_opens_again() {
+fn rotated_log_is_compacted_one_segment_at_a_time_and_reopens() {
     let disk = SimulatedDisk::new();
     let mut wal = open(&disk).wal;
     for index in 1..=6 {

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::common::process::{Node, free_address, refused, run, single};
-use crate::common::{PATIENCE, block_on, client, leader_of};
+use crate::common::{TIMEOUT, block_on, client, leader_of};
 use bytes::Bytes;
 use labrys_store::api::node_client::NodeClient;
 use labrys_store::client::{ClientOptions, StoreClient};
@@ -16,29 +16,29 @@ use labrys_store::machine::{Condition, Done, Operation, Step, Transaction};
 use labrys_store::raft::{LogIndex, Message, MessageBody, NodeId, Term};
 use nix::sys::signal::Signal;
 
-/// Writes until the node answers no more; gives how many writes it acknowledged.
-fn write_until_it_ends(address: &str) -> usize {
+/// Writes until the node stops answering, and returns the number of acknowledged writes.
+fn write_until_exit(address: &str) -> usize {
     block_on(async {
         let mut client = client(address);
         let mut acknowledged = 0;
-        // The node goes while a write waits for it, which ends that write by its lost connection.
+        // The write in flight when the node exits fails with a lost connection.
         while client.put(format!("{acknowledged}"), vec![7; 4096], Duration::from_secs(5)).await.is_ok() {
             acknowledged += 1;
-            assert!(acknowledged < 10_000, "the limit of the disk is not one");
+            assert!(acknowledged < 10_000, "the disk limit has no effect");
         }
         acknowledged
     })
 }
 
-/// Asserts that a node starts from `data_dir` and has what was acknowledged there, the writes numbered from 0.
-fn has_everything(data_dir: &Path, acknowledged: usize) {
+/// Asserts that a node restarted from `data_dir` has all acknowledged writes, which are numbered from 0.
+fn assert_has_writes(data_dir: &Path, acknowledged: usize) {
     let address = free_address();
     let node = Node::start(&single(&address, data_dir), false);
     node.event("leader");
     block_on(async {
         let mut client = client(&address);
         for number in 0..acknowledged {
-            let found = client.get(format!("{number}"), PATIENCE).await.unwrap();
+            let found = client.get(format!("{number}"), TIMEOUT).await.unwrap();
             assert_eq!(found.as_deref(), Some(&[7; 4096][..]), "write {number} of {acknowledged}");
         }
     });
@@ -125,7 +125,7 @@ fn a_damaged_log_is_exit_code_5_and_names_file_and_offset() {
     block_on(async {
         let mut client = client(&address);
         for number in 0..5 {
-            client.put("x", format!("{number}"), PATIENCE).await.unwrap();
+            client.put("x", format!("{number}"), TIMEOUT).await.unwrap();
         }
     });
     drop(node);
@@ -141,8 +141,8 @@ fn a_damaged_log_is_exit_code_5_and_names_file_and_offset() {
     );
 }
 
-/// In namespaces of its own (users, mounts, processes, so that nothing outlives it), with a small tmpfs as its disk. What was acknowledged is copied out before the
-/// namespace ends with it.
+/// The node runs on a small tmpfs in its own user, mount and PID namespaces, so that nothing outlives it. Its data is
+/// copied out before the tmpfs disappears.
 #[test]
 fn a_full_disk_is_exit_code_6_and_loses_nothing_acknowledged() {
     const NAMESPACE: [&str; 3] = ["unshare", "-rmpf", "--kill-child"];
@@ -152,24 +152,20 @@ fn a_full_disk_is_exit_code_6_and_loses_nothing_acknowledged() {
     fs::create_dir_all(&copy).unwrap();
     let mount = format!("mount -t tmpfs -o size=256k none {disk:?}");
     let possible = Command::new(NAMESPACE[0]).args(&NAMESPACE[1..]).args(["sh", "-c", &mount]).output();
-    if !possible.is_ok_and(|output| output.status.success()) {
-        eprintln!(
-            "SKIPPED: a full disk is exit code 6: `unshare -rmpf` and a tmpfs in it are not to be had here"
-        );
-        return;
-    }
+    let is_possible = possible.is_ok_and(|output| output.status.success());
+    assert!(is_possible, "this test needs `unshare -rmpf` and a tmpfs mount inside it");
     let address = free_address();
     let script = format!("{mount} && {{ \"$@\"; code=$?; cp {disk:?}/* {copy:?}; exit $code; }}");
     let mut node = Node::start_in_shell(&NAMESPACE, &script, &single(&address, &disk));
     node.event("leader");
-    let acknowledged = write_until_it_ends(&address);
+    let acknowledged = write_until_exit(&address);
     let (error, code) = node.fatal();
     assert!(code == 6 && error.contains("the disk is full"), "{code}: {error}");
     assert!(acknowledged > 20, "256 KiB hold more than {acknowledged} writes of 4 KiB");
-    has_everything(&copy, acknowledged);
+    assert_has_writes(&copy, acknowledged);
 }
 
-/// A limit on the size of files is a disk that refuses to write, although it is not full.
+/// A file size limit simulates a disk that fails writes without being full.
 #[test]
 fn a_disk_that_fails_is_exit_code_7_and_loses_nothing_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
@@ -178,17 +174,17 @@ fn a_disk_that_fails_is_exit_code_7_and_loses_nothing_acknowledged() {
     let script = "trap '' XFSZ; ulimit -f 256; exec \"$@\"";
     let mut node = Node::start_in_shell(&[], script, &single(&address, directory.path()));
     node.event("leader");
-    let acknowledged = write_until_it_ends(&address);
+    let acknowledged = write_until_exit(&address);
     let (error, code) = node.fatal();
     assert!(
         code == 7 && error.contains("cannot append to wal-0000000001-00000000000000000001.log"),
         "{code}: {error}"
     );
     assert!(acknowledged > 20, "128 KiB hold more than {acknowledged} writes of 4 KiB");
-    has_everything(directory.path(), acknowledged);
+    assert_has_writes(directory.path(), acknowledged);
 }
 
-/// Two peers that both claim to lead term 5: whatever this node did next could be wrong, so it ends.
+/// Two peers both claim to lead term 5. The node cannot continue safely, so it exits.
 #[test]
 fn a_broken_invariant_is_exit_code_8() {
     let directory = tempfile::tempdir().unwrap();
@@ -214,7 +210,7 @@ fn a_broken_invariant_is_exit_code_8() {
     let messages = vec![claim(2), claim(3)];
     block_on(async {
         let mut peer = NodeClient::connect(format!("http://{address}")).await.unwrap();
-        // The node may end before it answers.
+        // The node may exit before it replies.
         let _ = peer.deliver(tokio_stream::once(messages)).await;
     });
     let (error, code) = node.fatal();
@@ -233,7 +229,7 @@ fn sigterm_ends_a_node_with_exit_code_0() {
 }
 
 #[test]
-fn everything_acknowledged_survives_kill_9_again_and_again() {
+fn acknowledged_writes_survive_repeated_sigkill() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
     let mut expected = BTreeMap::new();
@@ -243,16 +239,16 @@ fn everything_acknowledged_survives_kill_9_again_and_again() {
         block_on(async {
             let mut client = client(&address);
             for (key, value) in &expected {
-                let found = client.get(format!("{key}"), PATIENCE).await.unwrap();
+                let found = client.get(format!("{key}"), TIMEOUT).await.unwrap();
                 assert_eq!(found.as_deref(), Some(format!("{value}").as_bytes()));
             }
             for key in 0..10 {
-                client.put(format!("{key}"), format!("{round}"), PATIENCE).await.unwrap();
+                client.put(format!("{key}"), format!("{round}"), TIMEOUT).await.unwrap();
                 expected.insert(key, round);
             }
-            // One more is on its way when the node is killed; nothing is known about it.
+            // Leave one more write in flight during the kill; its outcome is unknown.
             let unfinished =
-                tokio::time::timeout(Duration::from_millis(1), client.put("other", "x", PATIENCE));
+                tokio::time::timeout(Duration::from_millis(1), client.put("other", "x", TIMEOUT));
             let _ = unfinished.await;
         });
         node.signal(Signal::SIGKILL);
@@ -260,12 +256,12 @@ fn everything_acknowledged_survives_kill_9_again_and_again() {
     }
 }
 
-/// What a write comes to.
+/// Executes a write and returns its result.
 async fn done(client: &mut StoreClient, operation: Operation) -> Done {
-    client.write(operation, PATIENCE).await.unwrap().done
+    client.write(operation, TIMEOUT).await.unwrap().done
 }
 
-/// The holder of a lock sleeps for longer than its lease lasts, as its leader does: it can write nothing that the lock protects.
+/// A lock holder's lease expires while the leader is paused. Its fenced write must fail afterwards.
 #[test]
 fn a_paused_leader_becomes_a_follower_when_it_continues_and_nothing_is_lost() {
     let directory = tempfile::tempdir().unwrap();
@@ -283,7 +279,7 @@ fn a_paused_leader_becomes_a_follower_when_it_continues_and_nothing_is_lost() {
     let nodes: Vec<Node> = (1..=3).map(start).collect();
     block_on(async {
         let mut client = StoreClient::connect(addresses.clone(), 0, ClientOptions::default()).unwrap();
-        client.put("x", "before", PATIENCE).await.unwrap();
+        client.put("x", "before", TIMEOUT).await.unwrap();
         let name = || Bytes::from("lock");
         let acquire = |lease| Operation::AcquireLock { name: name(), lease };
         let short = done(&mut client, Operation::GrantLease { ttl_ms: 4_000 }).await;
@@ -294,10 +290,10 @@ fn a_paused_leader_becomes_a_follower_when_it_continues_and_nothing_is_lost() {
         let (paused, term) = leader_of(&all).await;
         let paused = usize::try_from(paused).unwrap() - 1;
         nodes[paused].signal(Signal::SIGSTOP);
-        client.put("x", "during", PATIENCE).await.unwrap();
+        client.put("x", "during", TIMEOUT).await.unwrap();
         let long = done(&mut client, Operation::GrantLease { ttl_ms: 3_600_000 }).await;
         let Done::LeaseGranted { lease } = long else { panic!("{long:?}") };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let next = loop {
             match done(&mut client, acquire(lease)).await {
                 Done::LockAcquired { token } => break token,
@@ -307,7 +303,7 @@ fn a_paused_leader_becomes_a_follower_when_it_continues_and_nothing_is_lost() {
         assert!(next > token);
         nodes[paused].signal(Signal::SIGCONT);
         let mut woken = StoreClient::connect(addresses.clone(), paused, ClientOptions::default()).unwrap();
-        assert_eq!(woken.get("x", PATIENCE).await.unwrap().as_deref(), Some(&b"during"[..]));
+        assert_eq!(woken.get("x", TIMEOUT).await.unwrap().as_deref(), Some(&b"during"[..]));
         let late = Operation::Transaction(Transaction {
             conditions: vec![Condition::LockHeld { name: name(), token }],
             then: vec![Step::Delete { key: Bytes::from("x") }],

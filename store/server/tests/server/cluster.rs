@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, PATIENCE, block_on, status};
+use crate::common::{Cluster, TIMEOUT, block_on, status};
 use bytes::Bytes;
 use labrys_store::client::{ClientOptions, StoreClient};
 use labrys_store::machine::{Done, Found, Operation, Query, StepResult};
@@ -14,18 +14,18 @@ fn bytes(text: &str) -> Bytes {
 }
 
 #[test]
-fn clients_of_any_node_see_each_other_s_writes() {
+fn clients_of_any_node_see_each_others_writes() {
     block_on(async {
         let cluster = Cluster::start(3);
         let mut first = cluster.client(0);
         let mut second = cluster.client(1);
-        assert_eq!(first.get("x", PATIENCE).await.unwrap(), None);
-        first.put("x", "1", PATIENCE).await.unwrap();
-        assert_eq!(second.get("x", PATIENCE).await.unwrap(), Some(bytes("1")));
+        assert_eq!(first.get("x", TIMEOUT).await.unwrap(), None);
+        first.put("x", "1", TIMEOUT).await.unwrap();
+        assert_eq!(second.get("x", TIMEOUT).await.unwrap(), Some(bytes("1")));
         let swap = || Operation::compare_and_set("x", Some(bytes("1")), "2");
-        let swapped = second.write(swap(), PATIENCE).await.unwrap().done;
+        let swapped = second.write(swap(), TIMEOUT).await.unwrap().done;
         assert_eq!(swapped, Done::Step(StepResult::Swapped));
-        let missed = first.write(swap(), PATIENCE).await.unwrap().done;
+        let missed = first.write(swap(), TIMEOUT).await.unwrap().done;
         assert_eq!(missed, Done::Step(StepResult::NotSwapped { actual: Some(bytes("2")) }));
         let earlier = cluster.settled().await[0].applied_index - 2;
         let mut digests = Vec::new();
@@ -45,18 +45,18 @@ fn nothing_acknowledged_is_lost_when_leaders_die_and_come_back() {
         for round in 0..3 {
             for number in 0..20 {
                 let key = format!("{round}-{number}");
-                client.put(key.clone(), key.clone(), PATIENCE).await.unwrap();
+                client.put(key.clone(), key.clone(), TIMEOUT).await.unwrap();
                 expected.push(key);
             }
             let leader = cluster.leader().await;
             cluster.kill(leader);
             let key = format!("{round}-after");
-            client.put(key.clone(), key.clone(), PATIENCE).await.unwrap();
+            client.put(key.clone(), key.clone(), TIMEOUT).await.unwrap();
             expected.push(key);
             cluster.restart(leader);
         }
         for key in &expected {
-            let found = client.get(key.clone(), PATIENCE).await.unwrap();
+            let found = client.get(key.clone(), TIMEOUT).await.unwrap();
             assert_eq!(found.as_deref(), Some(key.as_bytes()));
         }
         cluster.settled().await;
@@ -69,7 +69,7 @@ fn a_cluster_that_was_stopped_as_a_whole_starts_from_its_disks() {
         let mut cluster = Cluster::start(3);
         let mut client = cluster.client(2);
         for number in 0..50 {
-            client.put(format!("{number}"), "value", PATIENCE).await.unwrap();
+            client.put(format!("{number}"), "value", TIMEOUT).await.unwrap();
         }
         for id in 1..=3 {
             let server = cluster.nodes.remove(&id).unwrap();
@@ -80,14 +80,14 @@ fn a_cluster_that_was_stopped_as_a_whole_starts_from_its_disks() {
         }
         let mut client = cluster.client(1);
         for number in 0..50 {
-            assert_eq!(client.get(format!("{number}"), PATIENCE).await.unwrap(), Some(bytes("value")));
+            assert_eq!(client.get(format!("{number}"), TIMEOUT).await.unwrap(), Some(bytes("value")));
         }
     });
 }
 
-/// Two clients with one session are one client that tries again over another connection.
+/// Two clients with the same session act as one client that retries over another connection.
 #[test]
-fn a_retry_is_carried_out_once() {
+fn retry_is_executed_once() {
     block_on(async {
         let cluster = Cluster::start(3);
         let mut outcomes = Vec::new();
@@ -95,11 +95,11 @@ fn a_retry_is_carried_out_once() {
             let options = ClientOptions { session: Some(9), ..ClientOptions::default() };
             let mut client = StoreClient::connect(cluster.addresses(), preferred, options).unwrap();
             let swap = Operation::compare_and_set("x", None, "1");
-            outcomes.push(client.write(swap, PATIENCE).await.unwrap());
-            cluster.client(0).write(Operation::delete("x"), PATIENCE).await.unwrap();
+            outcomes.push(client.write(swap, TIMEOUT).await.unwrap());
+            cluster.client(0).write(Operation::delete("x"), TIMEOUT).await.unwrap();
         }
         assert_eq!(outcomes[0], outcomes[1], "the retry gets the first answer, index and all");
-        assert_eq!(cluster.client(0).get("x", PATIENCE).await.unwrap(), None);
+        assert_eq!(cluster.client(0).get("x", TIMEOUT).await.unwrap(), None);
     });
 }
 
@@ -110,7 +110,7 @@ fn without_a_majority_a_write_ends_indefinite_and_a_read_definite() {
         let leader = cluster.leader().await;
         let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
         let mut client = cluster.client(usize::try_from(leader).unwrap() - 1);
-        client.put("x", "1", PATIENCE).await.unwrap();
+        client.put("x", "1", TIMEOUT).await.unwrap();
         for id in others {
             cluster.kill(id);
         }
@@ -121,8 +121,8 @@ fn without_a_majority_a_write_ends_indefinite_and_a_read_definite() {
     });
 }
 
-/// The client's first choice is a follower. A correct one would send it on to the leader for good; this one answers reads,
-/// and the client, which has its writes carried out by the leader, goes on asking it and only it.
+/// The client prefers a follower. A correct follower would redirect it; this one serves reads, so the client keeps
+/// reading there while it writes to the leader.
 #[test]
 fn with_follower_read_a_client_stays_with_its_follower() {
     block_on(async {
@@ -130,29 +130,29 @@ fn with_follower_read_a_client_stays_with_its_follower() {
         let leader = cluster.leader().await;
         let follower = usize::try_from(leader % 3).unwrap();
         let mut client = cluster.client(follower);
-        client.put("x", "1", PATIENCE).await.unwrap();
+        client.put("x", "1", TIMEOUT).await.unwrap();
         let settled = cluster.settled().await[0].applied_index;
-        assert_eq!(client.get("x", PATIENCE).await.unwrap(), Some(bytes("1")));
-        // Without the others nobody can lead, and only a node that reads its own state without asking can answer.
+        assert_eq!(client.get("x", TIMEOUT).await.unwrap(), Some(bytes("1")));
+        // Without a quorum, only a node that reads its local state can answer.
         let others: Vec<u64> = (1..=3).filter(|id| *id != leader % 3 + 1).collect();
         others.into_iter().for_each(|id| cluster.kill(id));
         for _ in 0..20 {
             let query = Query::Get { key: bytes("x"), revision: None };
-            let reading = client.read(query, PATIENCE).await.unwrap();
+            let reading = client.read(query, TIMEOUT).await.unwrap();
             let Found::Value(Some(record)) = reading.found else { panic!("{reading:?}") };
             assert_eq!((&record.value, reading.applied.0), (&bytes("1"), settled));
         }
     });
 }
 
-/// The same without the defect: the follower sends the client on, so that its reads end with the leader.
+/// Without the defect, the follower redirects the client, so reads fail once the leader is gone.
 #[test]
-fn a_client_of_a_correct_follower_goes_on_to_the_leader() {
+fn correct_follower_redirects_reads_to_the_leader() {
     block_on(async {
         let mut cluster = Cluster::start(3);
         let leader = cluster.leader().await;
         let mut client = cluster.client(usize::try_from(leader % 3).unwrap());
-        client.put("x", "1", PATIENCE).await.unwrap();
+        client.put("x", "1", TIMEOUT).await.unwrap();
         cluster.settled().await;
         let others: Vec<u64> = (1..=3).filter(|id| *id != leader % 3 + 1).collect();
         others.into_iter().for_each(|id| cluster.kill(id));
@@ -161,14 +161,14 @@ fn a_client_of_a_correct_follower_goes_on_to_the_leader() {
     });
 }
 
-/// Snapshots every 20 entries, of which 5 stay in a log of small segments.
+/// Takes a snapshot every 20 entries and retains 5, with small segments.
 fn small_snapshots(options: &mut ServerOptions) {
     options.snapshots.entries = 20;
     options.raft.kept_entries = 5;
     options.segment_bytes = 2000;
 }
 
-/// The files of a node whose names begin so.
+/// Returns the sorted names of a node's files that start with `prefix`.
 fn files(cluster: &Cluster, id: u64, prefix: &str) -> Vec<String> {
     let directory = cluster.directory.path().join(format!("node-{id}"));
     let names = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name());
@@ -179,28 +179,28 @@ fn files(cluster: &Cluster, id: u64, prefix: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_node_that_missed_more_than_the_log_keeps_gets_a_snapshot_and_all_of_them_start_from_theirs() {
+fn lagging_node_gets_a_snapshot_and_all_nodes_restart_from_snapshots() {
     block_on(async {
         let mut cluster = Cluster::start_adjusted(3, small_snapshots);
         let mut client = cluster.client(0);
-        client.put("first", "1", PATIENCE).await.unwrap();
+        client.put("first", "1", TIMEOUT).await.unwrap();
         let settled = cluster.settled().await[0].applied_index;
         let follower = cluster.leader().await % 3 + 1;
         cluster.kill(follower);
         for number in 0..100 {
-            client.put(format!("{number}"), "value", PATIENCE).await.unwrap();
+            client.put(format!("{number}"), "value", TIMEOUT).await.unwrap();
         }
         cluster.restart(follower);
         cluster.settled().await;
         let newcomer = status(&cluster.peers[&follower], None).await.unwrap();
-        assert!(newcomer.first_index > settled + 1, "what it knows begins with a snapshot: {newcomer:?}");
+        assert!(newcomer.first_index > settled + 1, "its log starts after a snapshot: {newcomer:?}");
 
-        // Nobody has the beginning of the log any more, and all of them start all the same.
+        // All nodes restart, although none has the start of the log.
         for id in 1..=3 {
-            let deadline = std::time::Instant::now() + PATIENCE;
+            let deadline = std::time::Instant::now() + TIMEOUT;
             let first_segment = "wal-0000000001-00000000000000000001.log";
             let is_tidy = || {
-                // The log of the one that was away has only begun.
+                // The follower that installed a snapshot has little log to compact.
                 let has_dropped = id == follower || files(&cluster, id, "wal-")[0] != first_segment;
                 has_dropped && files(&cluster, id, "snapshot-").len() == 1
             };
@@ -213,9 +213,9 @@ fn a_node_that_missed_more_than_the_log_keeps_gets_a_snapshot_and_all_of_them_st
         (1..=3).for_each(|id| cluster.restart(id));
         let mut client = cluster.client(1);
         for key in ["first", "0", "99"] {
-            assert!(client.get(key, PATIENCE).await.unwrap().is_some(), "{key}");
+            assert!(client.get(key, TIMEOUT).await.unwrap().is_some(), "{key}");
         }
-        client.put("last", "1", PATIENCE).await.unwrap();
+        client.put("last", "1", TIMEOUT).await.unwrap();
         cluster.settled().await;
     });
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::{Cluster, PATIENCE, block_on};
+use crate::common::{Cluster, TIMEOUT, block_on};
 use bytes::Bytes;
 use labrys_store::api::limits::MAX_TRANSACTION_BYTES;
 use labrys_store::client::{StoreClient, Watch, WatchEnd, WatchEvent};
@@ -25,23 +25,23 @@ fn everything() -> RangeQuery {
     RangeQuery { start: Bytes::new(), end: None, limit: 0 }
 }
 
-/// All steps at once; gives the revision that they made.
+/// Runs the steps as one transaction and returns its revision.
 async fn transact(client: &mut StoreClient, then: Vec<Step>) -> Revision {
     let transaction = Operation::Transaction(Transaction { then, ..Transaction::default() });
-    let written = client.write(transaction, PATIENCE).await.unwrap();
+    let written = client.write(transaction, TIMEOUT).await.unwrap();
     assert!(matches!(written.done, Done::Transaction { .. }), "{written:?}");
     written.revision
 }
 
 async fn grant(client: &mut StoreClient, ttl_ms: u64) -> LeaseId {
-    match client.write(Operation::GrantLease { ttl_ms }, PATIENCE).await.unwrap().done {
+    match client.write(Operation::GrantLease { ttl_ms }, TIMEOUT).await.unwrap().done {
         Done::LeaseGranted { lease } => lease,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_lease_ends_with_its_keys_while_no_client_writes_under_the_next_leader_too() {
+fn lease_expires_without_client_writes_even_across_a_leader_change() {
     block_on(async {
         let mut cluster = Cluster::start(3);
         let mut client = cluster.client(0);
@@ -52,19 +52,19 @@ fn a_lease_ends_with_its_keys_while_no_client_writes_under_the_next_leader_too()
                 let leader = cluster.leader().await;
                 cluster.kill(leader);
             }
-            let deadline = Instant::now() + PATIENCE;
-            while client.get("x", PATIENCE).await.unwrap().is_some() {
+            let deadline = Instant::now() + TIMEOUT;
+            while client.get("x", TIMEOUT).await.unwrap().is_some() {
                 assert!(Instant::now() < deadline, "{round}, the key does not end with its lease");
             }
         }
     });
 }
 
-/// The changes of each revision from the next one of a watch until it has seen `last`.
+/// Collects a watch's changes by revision, until it has seen `last`.
 async fn collect(watch: &mut Watch, last: Revision) -> Vec<(u64, Vec<(Bytes, Option<Bytes>)>)> {
     let mut seen = Vec::new();
     loop {
-        let through = match watch.next(PATIENCE).await.unwrap() {
+        let through = match watch.next(TIMEOUT).await.unwrap() {
             WatchEvent::Through(through) => through,
             WatchEvent::Changes(changes) => {
                 let value = |change: labrys_store::machine::Change| {
@@ -81,7 +81,7 @@ async fn collect(watch: &mut Watch, last: Revision) -> Vec<(u64, Vec<(Bytes, Opt
 }
 
 #[test]
-fn a_watch_sees_every_change_once_in_order_although_its_connections_and_nodes_go() {
+fn watch_sees_every_change_once_in_order_across_disconnects_and_crashes() {
     block_on(async {
         let mut cluster = Cluster::start(3);
         let mut client = cluster.client(0);
@@ -96,8 +96,8 @@ fn a_watch_sees_every_change_once_in_order_although_its_connections_and_nodes_go
                 let revision = transact(&mut client, steps).await;
                 let changes = vec![(bytes(&key), Some(bytes(&value))), (bytes("w/all"), Some(bytes(&value)))];
                 expected.push((revision.0, changes));
-                client.put("other", value, PATIENCE).await.unwrap();
-                // Now and then it asks for a little, loses its connection, and resumes elsewhere.
+                client.put("other", value, TIMEOUT).await.unwrap();
+                // Occasionally read part of the changes, disconnect, and resume on another node.
                 if number % 7 == round {
                     seen.extend(collect(&mut watch, Revision(revision.0.saturating_sub(5))).await);
                     watch.disconnect();
@@ -105,7 +105,7 @@ fn a_watch_sees_every_change_once_in_order_although_its_connections_and_nodes_go
             }
             let leader = cluster.leader().await;
             cluster.kill(leader);
-            client.put("other", "after", PATIENCE).await.unwrap();
+            client.put("other", "after", TIMEOUT).await.unwrap();
             cluster.restart(leader);
         }
         let last = transact(&mut client, vec![Step::Delete { key: bytes("w/0") }]).await;
@@ -116,13 +116,13 @@ fn a_watch_sees_every_change_once_in_order_although_its_connections_and_nodes_go
 }
 
 #[test]
-fn with_watch_gap_on_reconnect_a_watch_that_resumes_misses_what_was_between() {
+fn with_watch_gap_on_reconnect_a_resumed_watch_misses_changes() {
     let sees_what_was_before = |defects| {
         block_on(async {
             let cluster = Cluster::start_with(1, defects);
-            cluster.client(0).put("x", "1", PATIENCE).await.unwrap();
+            cluster.client(0).put("x", "1", TIMEOUT).await.unwrap();
             let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(Revision(1))).unwrap();
-            matches!(watch.next(PATIENCE).await, Ok(WatchEvent::Changes(_)))
+            matches!(watch.next(TIMEOUT).await, Ok(WatchEvent::Changes(_)))
         })
     };
     assert!(sees_what_was_before(Defects::NONE));
@@ -130,15 +130,15 @@ fn with_watch_gap_on_reconnect_a_watch_that_resumes_misses_what_was_between() {
 }
 
 #[test]
-fn a_watch_ends_with_its_node_and_does_not_hold_it_up() {
+fn watch_does_not_block_shutdown() {
     block_on(async {
         let mut cluster = Cluster::start(1);
         cluster.leader().await;
-        // The end of all revisions is one that never comes, and no reason to panic.
+        // A watch from the maximum revision must not overflow.
         for from in [None, Some(Revision(u64::MAX))] {
             let mut watch = Watch::new(&cluster.addresses(), 0, everything(), from).unwrap();
-            assert!(matches!(watch.next(PATIENCE).await, Ok(WatchEvent::Through(_))));
-            cluster.client(0).put("x", "the watch looks again", PATIENCE).await.unwrap();
+            assert!(matches!(watch.next(TIMEOUT).await, Ok(WatchEvent::Through(_))));
+            cluster.client(0).put("x", "the watch looks again", TIMEOUT).await.unwrap();
             cluster.nodes.remove(&1).unwrap().stop().await.unwrap();
             let end = loop {
                 match watch.next(Duration::from_millis(200)).await {
@@ -152,21 +152,21 @@ fn a_watch_ends_with_its_node_and_does_not_hold_it_up() {
     });
 }
 
-/// The watcher does not read while far more is written than fits on the way to it.
+/// The watcher does not read while far more is written than the buffers hold.
 #[test]
-fn a_watcher_that_is_too_slow_is_told_where_it_can_go_on() {
+fn slow_watcher_is_told_the_oldest_available_revision() {
     block_on(async {
         let cluster = Cluster::start(1);
         let mut client = cluster.client(0);
         let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(Revision(1))).unwrap();
-        assert_eq!(watch.next(PATIENCE).await, Ok(WatchEvent::Through(Revision(0))));
+        assert_eq!(watch.next(TIMEOUT).await, Ok(WatchEvent::Through(Revision(0))));
         for _ in 0..100 {
-            client.put("x", vec![b'v'; 512 * 1024], PATIENCE).await.unwrap();
+            client.put("x", vec![b'v'; 512 * 1024], TIMEOUT).await.unwrap();
         }
-        client.write(Operation::Compact { revision: Revision(100) }, PATIENCE).await.unwrap();
+        client.write(Operation::Compact { revision: Revision(100) }, TIMEOUT).await.unwrap();
         let mut expected = 1;
         let first = loop {
-            match watch.next(PATIENCE).await {
+            match watch.next(TIMEOUT).await {
                 Ok(WatchEvent::Changes(changes)) => {
                     assert_eq!(changes.revision, Revision(expected), "in order, without a gap");
                     expected += 1;
@@ -177,7 +177,7 @@ fn a_watcher_that_is_too_slow_is_told_where_it_can_go_on() {
             }
         };
         assert_eq!(first, Revision(101));
-        assert!(expected < 100, "what was on its way is bounded");
+        assert!(expected < 100, "the buffered changes are bounded");
     });
 }
 
@@ -190,12 +190,12 @@ fn the_largest_revision_reaches_a_watch_and_the_largest_transaction_its_client()
         let rest = MAX_TRANSACTION_BYTES - 3 * (value_bytes + counted) - counted;
         let keys = [("a", value_bytes), ("b", value_bytes), ("c", value_bytes), ("d", rest)];
         for (key, bytes) in keys {
-            client.put(key, vec![b'v'; bytes - 1], PATIENCE).await.unwrap();
+            client.put(key, vec![b'v'; bytes - 1], TIMEOUT).await.unwrap();
         }
         let append = |key: &str| Step::Append { key: bytes(key), suffix: bytes("1") };
         let revision = transact(&mut client, keys.iter().map(|(key, _)| append(key)).collect()).await;
         let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(revision)).unwrap();
-        let WatchEvent::Changes(seen) = watch.next(PATIENCE).await.unwrap() else { panic!("nothing") };
+        let WatchEvent::Changes(seen) = watch.next(TIMEOUT).await.unwrap() else { panic!("nothing") };
         let sizes = seen.changes.iter().map(|change| change.record.as_ref().unwrap().value.len());
         assert_eq!(sizes.collect::<Vec<_>>(), keys.map(|(_, bytes)| bytes));
 
@@ -205,8 +205,8 @@ fn the_largest_revision_reaches_a_watch_and_the_largest_transaction_its_client()
             let put = |number| Step::Put { key: key(number), value: Bytes::new(), lease: Some(lease) };
             transact(&mut client, (first..first + 128).map(put).collect()).await;
         }
-        let before = client.read(Query::Revision, PATIENCE).await.unwrap().revision;
-        let last = client.write(Operation::RevokeLease { lease }, PATIENCE).await.unwrap().revision;
+        let before = client.read(Query::Revision, TIMEOUT).await.unwrap().revision;
+        let last = client.write(Operation::RevokeLease { lease }, TIMEOUT).await.unwrap().revision;
         let mut watch = Watch::new(&cluster.addresses(), 0, everything(), Some(before.next())).unwrap();
         let ended: Vec<usize> =
             collect(&mut watch, last).await.iter().map(|(_, changes)| changes.len()).collect();
@@ -215,8 +215,8 @@ fn the_largest_revision_reaches_a_watch_and_the_largest_transaction_its_client()
     });
 }
 
-/// Passes connections on to a node, until it is told to swallow whatever comes: as a stopped process, or a network that has gone.
-fn passage(to: String) -> (String, Arc<AtomicBool>) {
+/// Starts a TCP proxy to `to`. Setting the flag makes it drop all traffic, like a paused process or a partition.
+fn proxy(to: String) -> (String, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let is_black_hole = Arc::<AtomicBool>::default();
@@ -242,17 +242,17 @@ fn passage(to: String) -> (String, Arc<AtomicBool>) {
 }
 
 #[test]
-fn a_watch_leaves_a_node_from_which_nothing_comes_any_more() {
+fn watch_fails_over_from_a_silent_node() {
     block_on(async {
         let cluster = Cluster::start(3);
         let mut client = cluster.client(0);
-        client.put("x", "1", PATIENCE).await.unwrap();
-        let (address, is_black_hole) = passage(cluster.addresses()[0].clone());
+        client.put("x", "1", TIMEOUT).await.unwrap();
+        let (address, is_black_hole) = proxy(cluster.addresses()[0].clone());
         let nodes = vec![address, cluster.addresses()[1].clone()];
         let mut watch = Watch::new(&nodes, 0, everything(), Some(Revision(1))).unwrap();
         assert_eq!(collect(&mut watch, Revision(1)).await.len(), 1);
         is_black_hole.store(true, Ordering::Relaxed);
-        client.put("x", "2", PATIENCE).await.unwrap();
+        client.put("x", "2", TIMEOUT).await.unwrap();
         let seen = collect(&mut watch, Revision(2)).await;
         assert_eq!(seen, [(2, vec![(bytes("x"), Some(bytes("2")))])]);
     });

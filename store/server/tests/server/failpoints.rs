@@ -1,20 +1,20 @@
-//! Failpoints of real nodes: what happens to those who pass, and what is left of it.
+//! Failpoints on real nodes.
 
 use std::path::Path;
 use std::time::Duration;
 
 use crate::common::process::{Node, binary, free_address, single};
-use crate::common::{Cluster, PATIENCE, block_on, client};
+use crate::common::{Cluster, TIMEOUT, block_on, client};
 use labrys_store::client::logic::Request;
 use labrys_store::client::{ClientOptions, StatusClient, StoreClient};
 use labrys_store::raft::{NodeId, ReadMode};
 use labrys_store::server::failpoints::{Action, FailpointCommand, Point, PointStatus};
 
-/// Longer than any test waits: it is cleared.
+/// Longer than any test runs; tests clear it.
 const PAUSE: Action = Action::Pause(Duration::from_secs(300));
 
 async fn command(address: &str, command: FailpointCommand) -> Vec<PointStatus> {
-    StatusClient::new(address).unwrap().failpoints(command, PATIENCE).await.unwrap()
+    StatusClient::new(address).unwrap().failpoints(command, TIMEOUT).await.unwrap()
 }
 
 async fn set(address: &str, point: Point, action: Action, times: Option<u64>) {
@@ -27,14 +27,14 @@ async fn status_of(address: &str, point: Point) -> PointStatus {
 }
 
 async fn wait_until_reached(address: &str, point: Point) {
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     while status_of(address, point).await.struck == 0 {
-        assert!(std::time::Instant::now() < deadline, "nobody has passed {}", point.name());
+        assert!(std::time::Instant::now() < deadline, "{} has not fired", point.name());
         tokio::task::yield_now().await;
     }
 }
 
-/// A single node that takes orders.
+/// Starts a single node with failpoints enabled.
 fn node(address: &str, data_dir: &Path) -> Node {
     let mut command = binary();
     command.env("LABRYS_FAILPOINTS", "1").args(single(address, data_dir)).arg("--failpoints");
@@ -44,32 +44,31 @@ fn node(address: &str, data_dir: &Path) -> Node {
     node
 }
 
-/// Whoever waits for the log waits, the node itself does not; and nothing is lost.
+/// Writes wait for the paused log, while the node keeps serving reads.
 #[test]
 fn a_pause_before_a_sync_holds_writes_back_until_it_is_cleared() {
     block_on(async {
         let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
         let _node = node(&address, directory.path());
-        client(&address).put("x", "1", PATIENCE).await.unwrap();
+        client(&address).put("x", "1", TIMEOUT).await.unwrap();
         let passes = status_of(&address, Point::BeforeWalSync).await.passes;
         assert!(passes > 0);
         set(&address, Point::BeforeWalSync, PAUSE, None).await;
         let written = tokio::spawn({
             let address = address.clone();
-            async move { client(&address).put("x", "2", PATIENCE).await }
+            async move { client(&address).put("x", "2", TIMEOUT).await }
         });
         wait_until_reached(&address, Point::BeforeWalSync).await;
-        assert_eq!(client(&address).get("x", PATIENCE).await.unwrap().unwrap(), "1");
+        assert_eq!(client(&address).get("x", TIMEOUT).await.unwrap().unwrap(), "1");
         assert!(!written.is_finished());
         let cleared = command(&address, FailpointCommand::Clear { point: None }).await;
         assert!(cleared.iter().all(|status| status.action.is_none()), "{cleared:?}");
         written.await.unwrap().unwrap();
-        assert_eq!(client(&address).get("x", PATIENCE).await.unwrap().unwrap(), "2");
+        assert_eq!(client(&address).get("x", TIMEOUT).await.unwrap().unwrap(), "2");
     });
 }
 
-/// At each point where a write can lead: the process is gone with the code for it, and on the next start everything that was
-/// acknowledged is there.
+/// At each failpoint on the write path, the node exits with the failpoint code and recovers all acknowledged writes.
 #[test]
 fn a_node_ends_at_its_failpoint_and_keeps_what_it_acknowledged() {
     block_on(async {
@@ -84,29 +83,32 @@ fn a_node_ends_at_its_failpoint_and_keeps_what_it_acknowledged() {
         for (round, point) in points.into_iter().enumerate() {
             for action in [Action::Exit, Action::Error] {
                 if (point, action) == (Point::BeforeWriteAnswer, Action::Error) {
-                    continue; // Nobody ends of it.
+                    continue; // This error is not fatal.
                 }
                 let mut node = node(&address, directory.path());
                 let value = format!("{round} {action}");
-                client(&address).put("acknowledged", value.clone(), PATIENCE).await.unwrap();
-                // It may end at the failpoint before it has answered. Its exit code says whether it got the order.
-                let order = FailpointCommand::Set { point, action, times: None };
-                let _ = StatusClient::new(&address).unwrap().failpoints(order, PATIENCE).await;
-                let deadline = std::time::Instant::now() + PATIENCE;
+                client(&address).put("acknowledged", value.clone(), TIMEOUT).await.unwrap();
+                // The node may exit before it replies. Its exit code shows whether it got the command.
+                let set_command = FailpointCommand::Set { point, action, times: None };
+                let _ = StatusClient::new(&address).unwrap().failpoints(set_command, TIMEOUT).await;
+                let deadline = std::time::Instant::now() + TIMEOUT;
                 let status = loop {
                     if let Some(status) = node.child.try_wait().unwrap() {
                         break status;
                     }
-                    assert!(std::time::Instant::now() < deadline, "{point:?} {action}: it goes on");
+                    assert!(
+                        std::time::Instant::now() < deadline,
+                        "{point:?} {action}: the node is still running"
+                    );
                     let _ = client(&address).put("x", "1", Duration::from_millis(200)).await;
                 };
                 assert_eq!(status.code(), Some(14), "{point:?} {action}: {status}");
                 drop(node);
 
                 let node = self::node(&address, directory.path());
-                let found = client(&address).get("acknowledged", PATIENCE).await.unwrap();
+                let found = client(&address).get("acknowledged", TIMEOUT).await.unwrap();
                 assert_eq!(found.as_deref(), Some(value.as_bytes()), "{point:?} {action}");
-                assert_eq!(status_of(&address, point).await.action, None, "orders end with the process");
+                assert_eq!(status_of(&address, point).await.action, None, "commands are not persisted");
                 drop(node);
             }
         }
@@ -126,7 +128,7 @@ fn an_error_before_an_answer_refuses_a_read_and_leaves_a_write_in_doubt() {
         assert!(!error.definite, "{error}");
         assert!(client.get("x", Duration::from_secs(3)).await.is_err());
         command(address, FailpointCommand::Clear { point: None }).await;
-        assert_eq!(client.get("x", PATIENCE).await.unwrap().unwrap(), "1", "it was applied");
+        assert_eq!(client.get("x", TIMEOUT).await.unwrap().unwrap(), "1", "it was applied");
         assert!(status_of(address, Point::BeforeReadAnswer).await.struck > 0);
     });
 }
@@ -148,28 +150,28 @@ fn without_acknowledgements_of_followers_nothing_is_committed() {
             wait_until_reached(follower, Point::BeforeAppendReply).await;
             command(follower, FailpointCommand::Clear { point: None }).await;
         }
-        client.put("x", "2", PATIENCE).await.unwrap();
+        client.put("x", "2", TIMEOUT).await.unwrap();
     });
 }
 
 #[test]
-fn snapshots_and_what_they_make_superfluous_have_their_points() {
+fn snapshot_and_compaction_reach_their_failpoints() {
     block_on(async {
         let cluster = Cluster::start_adjusted(1, |options| {
             (options.failpoints, options.raft.kept_entries) = (true, 0);
         });
         cluster.leader().await;
         let address = &cluster.peers[&1];
-        cluster.client(0).put("x", "1", PATIENCE).await.unwrap();
-        StatusClient::new(address).unwrap().take_snapshot(true, PATIENCE).await.unwrap();
+        cluster.client(0).put("x", "1", TIMEOUT).await.unwrap();
+        StatusClient::new(address).unwrap().take_snapshot(true, TIMEOUT).await.unwrap();
         assert!(status_of(address, Point::BeforeSnapshotRename).await.passes > 0);
         assert!(status_of(address, Point::BeforeLogRemove).await.passes > 0);
     });
 }
 
-/// The leader stands still with a look at the clock behind it and requests before it, and somebody else leads and writes meanwhile.
+/// The leader is paused with requests queued, while a new leader is elected and accepts a write.
 #[test]
-fn after_a_pause_a_leader_reads_under_its_lease_what_others_have_written_meanwhile() {
+fn paused_leader_does_not_serve_stale_lease_reads() {
     block_on(async {
         let cluster = Cluster::start_adjusted(3, |options| options.failpoints = true);
         let leader = cluster.leader().await;
@@ -177,19 +179,19 @@ fn after_a_pause_a_leader_reads_under_its_lease_what_others_have_written_meanwhi
         let options = ClientOptions { read_mode: ReadMode::Lease, ..ClientOptions::default() };
         for point in [Point::BeforeIntake, Point::BeforeStep, Point::BeforeReadAnswer] {
             let mut writer = cluster.client(usize::try_from(leader % 3).unwrap());
-            writer.put("x", "old", PATIENCE).await.unwrap();
+            writer.put("x", "old", TIMEOUT).await.unwrap();
             set(&old, point, PAUSE, Some(1)).await;
             let mut reader = StoreClient::connect(vec![old.clone()], 0, options.clone()).unwrap();
-            let first = tokio::spawn(async move { reader.get("x", PATIENCE).await });
+            let first = tokio::spawn(async move { reader.get("x", TIMEOUT).await });
             wait_until_reached(&old, point).await;
-            writer.put("x", "new", PATIENCE).await.unwrap();
+            writer.put("x", "new", TIMEOUT).await.unwrap();
             let mut reader = StoreClient::connect(vec![old.clone()], 0, options.clone()).unwrap();
-            let second = tokio::spawn(async move { reader.get("x", PATIENCE).await });
+            let second = tokio::spawn(async move { reader.get("x", TIMEOUT).await });
             command(&old, FailpointCommand::Clear { point: Some(point) }).await;
             assert!(first.await.unwrap().unwrap().is_some());
             assert_eq!(second.await.unwrap().unwrap().unwrap(), "new", "{point:?}");
-            // Another one leads now; the old one is to lead again.
-            writer.perform(Request::Transfer(Some(NodeId(leader))), PATIENCE).await.unwrap();
+            // Transfer leadership back for the next round.
+            writer.perform(Request::Transfer(Some(NodeId(leader))), TIMEOUT).await.unwrap();
             assert_eq!(cluster.leader().await, leader);
         }
     });

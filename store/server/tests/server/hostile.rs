@@ -1,10 +1,11 @@
 //! A cluster survives connection floods and Raft messages from non-members.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
 
 use crate::common::process::{Node, free_address, run};
-use crate::common::{Cluster, PATIENCE, block_on, client, leader_of, statuses_that};
+use crate::common::{TIMEOUT, block_on, client, leader_of};
 use labrys_store::api::node_client::NodeClient;
 use labrys_store::raft::{LogIndex, Message, MessageBody, NodeId, Term};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -12,13 +13,29 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 /// Opens 1,030 connections that stay idle. Every other one sends the HTTP/2 preface first.
 fn flood(address: &str) -> Vec<TcpStream> {
     let open = |number: usize| {
-        let mut stream = TcpStream::connect_timeout(&address.parse().unwrap(), PATIENCE).unwrap();
+        let mut stream = TcpStream::connect_timeout(&address.parse().unwrap(), TIMEOUT).unwrap();
         if number.is_multiple_of(2) {
             stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
+        }
+        if number.is_multiple_of(64) {
+            // Wait for the node's response, because overflowing the listen backlog costs a second per connection.
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+            let response = stream.read(&mut [0]).map_err(|error| error.kind());
+            assert_ne!(response, Err(std::io::ErrorKind::WouldBlock), "connection {number} was not accepted");
         }
         stream
     };
     (0..1030).map(open).collect()
+}
+
+/// Starts node `id` of a two-node cluster, with a hard limit of 1,024 file descriptors.
+fn start(directory: &Path, [first, second]: [&String; 2], id: u64, more: &[String]) -> Node {
+    let data_dir = directory.join(id.to_string()).display().to_string();
+    let flags =
+        [format!("--id={id}"), format!("--peers=1={first},2={second}"), format!("--data-dir={data_dir}")];
+    let node = Node::start_in_shell(&[], "ulimit -n 1024 && exec \"$@\"", &[&flags, more].concat());
+    node.event("listening");
+    node
 }
 
 /// The cluster has two nodes, so every write proves that they still reach each other.
@@ -28,18 +45,11 @@ fn a_node_with_1024_file_descriptors_survives_1030_idle_connections() {
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let (first, second, metrics) = (free_address(), free_address(), free_address());
-    let start = |id: u64, more: &[String]| {
-        let data_dir = directory.path().join(id.to_string()).display().to_string();
-        let flags =
-            [format!("--id={id}"), format!("--peers=1={first},2={second}"), format!("--data-dir={data_dir}")];
-        let node = Node::start_in_shell(&[], "ulimit -n 1024 && exec \"$@\"", &[&flags, more].concat());
-        node.event("listening");
-        node
-    };
+    let start = |id, more: &[String]| start(directory.path(), [&first, &second], id, more);
     let write_and_snapshot = |value: &'static str| {
         block_on(async {
             leader_of(&[&first, &second]).await;
-            client(&first).put("x", value, PATIENCE).await.unwrap();
+            client(&first).put("x", value, TIMEOUT).await.unwrap();
         });
         let snapshot = run(&["ctl", "--timeout-ms=30000", "--endpoints", &first, "snapshot"]);
         assert!(snapshot.status.success(), "{}", String::from_utf8_lossy(&snapshot.stderr));
@@ -60,25 +70,27 @@ fn a_node_with_1024_file_descriptors_survives_1030_idle_connections() {
 
 #[test]
 fn a_cluster_survives_huge_terms_from_a_non_member() {
+    let directory = tempfile::tempdir().unwrap();
+    let addresses = [free_address(), free_address()];
+    let addresses = addresses.each_ref();
+    let _nodes = [1, 2].map(|id| start(directory.path(), addresses, id, &[]));
+    let (prev_index, prev_term, commit) = (LogIndex(0), Term(0), LogIndex(0));
+    let bodies = [
+        MessageBody::Append { prev_index, prev_term, entries: Vec::new(), commit, round: 1 },
+        MessageBody::Vote { last_index: prev_index, last_term: prev_term, is_transfer: true },
+        MessageBody::VoteReply { granted: false },
+    ];
     block_on(async {
-        let cluster = Cluster::start(3);
-        cluster.leader().await;
-        let (prev_index, prev_term, commit) = (LogIndex(0), Term(0), LogIndex(0));
-        let bodies = [
-            MessageBody::Append { prev_index, prev_term, entries: Vec::new(), commit, round: 1 },
-            MessageBody::Vote { last_index: prev_index, last_term: prev_term, is_transfer: true },
-            MessageBody::VoteReply { granted: false },
-        ];
-        for (id, address) in &cluster.peers {
+        leader_of(&addresses).await;
+        for (id, address) in (1..).zip(addresses) {
             let mut intruder = NodeClient::connect(format!("http://{address}")).await.unwrap();
             for term in [u64::MAX, 1 << 40, (1 << 62) - 1].map(Term) {
-                let forge = |body| Message { from: NodeId(99), to: NodeId(*id), term, body };
+                let forge = |body| Message { from: NodeId(99), to: NodeId(id), term, body };
                 intruder.deliver(tokio_stream::once(bodies.clone().map(forge).to_vec())).await.unwrap();
             }
         }
-        cluster.client(0).put("x", "1", PATIENCE).await.unwrap();
-        let addresses: Vec<&String> = cluster.peers.values().collect();
-        let statuses = statuses_that(&addresses, |all| all.iter().all(|status| status.key_count == 1)).await;
-        assert!(statuses.iter().all(|status| status.term < 1 << 40), "{statuses:?}");
+        client(addresses[0]).put("x", "1", TIMEOUT).await.unwrap();
+        let (_, term) = leader_of(&addresses).await;
+        assert!(term < 1 << 40, "term {term}");
     });
 }

@@ -1,9 +1,9 @@
-//! Who the members of a cluster are is recorded when a node is created.
+//! A node records the cluster's initial members when it is created.
 
 use std::path::Path;
 
 use crate::common::process::{Node, free_address, run};
-use crate::common::{PATIENCE, block_on, client};
+use crate::common::{TIMEOUT, block_on, client};
 
 fn arguments(id: u64, peers: &[(u64, &str)], data_dir: &Path, more: &[&str]) -> Vec<String> {
     let peers: Vec<String> = peers.iter().map(|(id, address)| format!("{id}={address}")).collect();
@@ -22,9 +22,9 @@ fn refused_start(mut node: Node) -> String {
     error
 }
 
-/// One of three nodes, alone, is not a majority. Were the members those of each start's `--peers`, it would lead in the second.
+/// One node of three is not a majority. If each start took its members from `--peers`, it would elect itself.
 #[test]
-fn other_members_than_at_the_first_start_are_refused_until_the_log_knows_them() {
+fn changed_peers_are_refused_until_the_log_has_a_configuration() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path();
     let (one, two, three) = (free_address(), free_address(), free_address());
@@ -42,7 +42,7 @@ fn other_members_than_at_the_first_start_are_refused_until_the_log_knows_them() 
 }
 
 #[test]
-fn a_node_that_waits_to_join_begins_no_cluster_of_its_own_when_the_flag_is_forgotten() {
+fn joining_node_does_not_found_a_cluster_when_restarted_without_the_flag() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
     start(4, &[(4, &address)], directory.path(), &["--join"]).event("listening");
@@ -51,7 +51,7 @@ fn a_node_that_waits_to_join_begins_no_cluster_of_its_own_when_the_flag_is_forgo
 }
 
 #[test]
-fn once_the_log_knows_the_members_other_peers_give_addresses_only() {
+fn peers_only_give_addresses_once_the_log_has_a_configuration() {
     let directory = tempfile::tempdir().unwrap();
     let one = free_address();
     let first = start(1, &[(1, &one)], directory.path(), &[]);
@@ -60,12 +60,12 @@ fn once_the_log_knows_the_members_other_peers_give_addresses_only() {
         run(&["ctl", "--timeout-ms", "30000", "--endpoints", &one, "members", "add", "4", "127.0.0.1:1"]);
     assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
     drop(first);
-    // With another first member, which does not count.
+    // The additional initial member is ignored.
     let first = start(1, &[(1, &one), (9, "127.0.0.1:1")], directory.path(), &[]);
     let message = first.event("peers_give_addresses_only");
     assert_eq!(message["configuration"].as_str().map(|text| text.contains('9')), Some(false), "{message}");
     first.event("leader");
     block_on(async {
-        client(&one).put("x", "1", PATIENCE).await.unwrap();
+        client(&one).put("x", "1", TIMEOUT).await.unwrap();
     });
 }

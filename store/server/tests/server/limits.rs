@@ -1,11 +1,11 @@
-//! What is too much is refused, and was never done; everything else was done. And what a node counts of it.
+//! Request limits and metrics. A refused request must never take effect.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Instant;
 
 use crate::common::process::free_address;
-use crate::common::{Cluster, PATIENCE, block_on};
+use crate::common::{Cluster, TIMEOUT, block_on};
 use labrys_store::api::TimedRequest;
 use labrys_store::api::limits::{MAX_MESSAGE_BYTES, MAX_REQUEST_BYTES};
 use labrys_store::api::node_client::NodeClient;
@@ -16,7 +16,7 @@ use labrys_store::raft::NodeId;
 use labrys_store::server::ClientRequest;
 use tonic::transport::Channel;
 
-/// A put in a session of its own, sent once.
+/// Sends one put in a new session, without retries.
 async fn put(
     channel: Channel,
     number: u64,
@@ -35,16 +35,16 @@ async fn channel(cluster: &Cluster) -> Channel {
     endpoint.connect().await.unwrap()
 }
 
-/// Puts waves of values at once until some were refused and some were not; then looks at what has become of each.
+/// Sends waves of concurrent puts until some succeed and some are refused, then checks the effect of each.
 #[test]
-fn more_than_a_node_takes_on_at_a_time_is_refused_and_never_done() {
+fn overload_is_refused_definitely() {
     block_on(async {
         let cluster = Cluster::start_adjusted(1, |options| options.raft.max_pending = 2);
         cluster.leader().await;
         let before = cluster.settled().await[0].last_index;
         let channel = channel(&cluster).await;
         let (mut done, mut refused) = (Vec::new(), Vec::new());
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for wave in 0.. {
             let put = |number| tokio::spawn(put(channel.clone(), number, 1, 30_000));
             let attempts: Vec<_> = (wave * 32..(wave + 1) * 32).map(|number| (number, put(number))).collect();
@@ -65,19 +65,19 @@ fn more_than_a_node_takes_on_at_a_time_is_refused_and_never_done() {
         let mut client = cluster.client(0);
         for (numbers, exists) in [(done, true), (refused, false)] {
             for number in numbers {
-                let value = client.get(format!("{number}"), PATIENCE).await.unwrap();
+                let value = client.get(format!("{number}"), TIMEOUT).await.unwrap();
                 assert_eq!(value.is_some(), exists, "{number}");
             }
         }
     });
 }
 
-/// The status code and the body.
+/// Returns the HTTP status code and body.
 async fn fetch(address: &str, path: &str) -> (u16, String) {
     let (address, path) = (address.to_owned(), path.to_owned());
     let fetch = move || {
         let mut stream = TcpStream::connect(&address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         write!(stream, "GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n").unwrap();
         let mut reply = String::new();
         stream.read_to_string(&mut reply).unwrap();
@@ -88,7 +88,7 @@ async fn fetch(address: &str, path: &str) -> (u16, String) {
 }
 
 #[test]
-fn what_is_too_large_or_too_late_is_refused_and_counted() {
+fn oversized_and_expired_requests_are_refused_and_counted() {
     block_on(async {
         let address = free_address();
         let metrics_listen = address.clone();
@@ -104,13 +104,13 @@ fn what_is_too_large_or_too_late_is_refused_and_counted() {
             let reply = put(channel.clone(), 1, bytes, timeout_ms).await.unwrap();
             assert!(matches!(reply, Reply::Failed { error, .. } if error == expected), "{reply:?}");
         }
-        // It is not even read.
+        // The transport rejects this one before decoding it.
         assert!(put(channel, 1, MAX_MESSAGE_BYTES, 1000).await.is_err());
         let mut client = cluster.client(0);
-        let error = client.put("x", vec![7; MAX_MESSAGE_BYTES], PATIENCE).await.unwrap_err();
+        let error = client.put("x", vec![7; MAX_MESSAGE_BYTES], TIMEOUT).await.unwrap_err();
         assert_eq!((error.error, error.definite), (AttemptError::TooLarge, true), "{error}");
         assert_eq!(cluster.settled().await[0].last_index, before);
-        client.put("x", "1", PATIENCE).await.unwrap();
+        client.put("x", "1", TIMEOUT).await.unwrap();
 
         let (code, text) = fetch(&address, "/metrics").await;
         assert_eq!(code, 200, "{text}");
@@ -134,7 +134,7 @@ fn what_is_too_large_or_too_late_is_refused_and_counted() {
     });
 }
 
-/// A majority goes, so that what is left knows no leader, and comes back.
+/// The node loses its leader when a majority is killed, and regains one after a restart.
 #[test]
 fn a_node_is_healthy_while_it_knows_a_leader() {
     block_on(async {
@@ -145,7 +145,7 @@ fn a_node_is_healthy_while_it_knows_a_leader() {
             options.metrics_listen = is_first.then(|| metrics_listen.clone());
         });
         let until = async |expected: u16| {
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             while fetch(&address, "/health").await.0 != expected {
                 assert!(Instant::now() < deadline, "it is not {expected}");
             }

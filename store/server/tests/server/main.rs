@@ -1,4 +1,5 @@
-//! Nodes of the store, in this process and as programs: all in one test program, because linking each takes longer than most of its tests.
+//! Integration tests of the server, in-process and as a binary. They share one test executable, because linking takes
+//! longer than most of them.
 
 #![allow(clippy::disallowed_methods)] // Tests own clocks and start programs.
 

@@ -1,4 +1,4 @@
-//! Any bytes at the port of a node, below and within gRPC: it neither ends nor grows, and goes on serving.
+//! Arbitrary bytes, at the HTTP/2 and gRPC levels, neither crash a node nor make it allocate without bound.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -6,7 +6,7 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use crate::common::process::{Node, free_address, single};
-use crate::common::{PATIENCE, client};
+use crate::common::{TIMEOUT, client};
 use bytes::Bytes;
 use labrys_store::api::{Postcard, TimedRequest};
 use labrys_store::machine::{Command, Operation, Placement, SessionId, Step, Transaction};
@@ -22,28 +22,28 @@ use tonic::transport::Channel;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Every method of the service but `Deliver`.
 const METHODS: [&str; 5] = ["Ask", "Watch", "Status", "TakeSnapshot", "Failpoints"];
-/// More than the allocator keeps back, far less than what the bytes claim as lengths.
+/// More than the allocator retains, and far less than the lengths that the inputs claim.
 const MAX_GROWTH_KIB: u64 = 64 * 1024;
 const CASES: usize = 200;
 
-/// The most memory that a node has ever had.
+/// Returns the node's peak resident memory.
 fn peak_kib(node: &Node) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     line.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
-/// Sends the bytes and no more, and waits until the node has hung up.
+/// Sends the bytes, half-closes, and waits until the node closes the connection.
 fn send(address: &str, bytes: &[u8]) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    // The node may hang up while it is being talked to.
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    // The node may close the connection early.
     if stream.write_all(bytes).is_ok() && stream.shutdown(Shutdown::Write).is_ok() {
         let _ = stream.read_to_end(&mut Vec::new());
     }
 }
 
-/// A frame of HTTP/2 (RFC 9113, section 4.1) whose type, flags, stream and content are anything.
+/// Generates an HTTP/2 frame (RFC 9113, section 4.1) with arbitrary type, flags, stream and content.
 fn frame() -> impl Strategy<Value = Vec<u8>> {
     (any::<bool>(), 0..12_u8, any::<u8>(), 0..4_u32, vec(any::<u8>(), 0..64)).prop_map(
         |(honest, kind, flags, stream, content)| {
@@ -53,7 +53,7 @@ fn frame() -> impl Strategy<Value = Vec<u8>> {
     )
 }
 
-/// Bytes that are a message as they are.
+/// Bytes that serialize to themselves.
 struct Raw(Vec<u8>);
 
 impl Serialize for Raw {
@@ -64,7 +64,7 @@ impl Serialize for Raw {
     }
 }
 
-/// Sends a message to a method, and waits a little for what comes of it: it may wait for something that never comes.
+/// Calls a method and waits briefly, because a valid request may block forever.
 async fn call(grpc: &mut Grpc<Channel>, method: &str, message: Vec<u8>) {
     let path = format!("/labrys.store.Node/{method}").parse().unwrap();
     grpc.ready().await.unwrap();
@@ -74,7 +74,7 @@ async fn call(grpc: &mut Grpc<Channel>, method: &str, message: Vec<u8>) {
 }
 
 #[test]
-fn any_bytes_at_the_port_neither_end_a_node_nor_make_it_grow() {
+fn arbitrary_bytes_neither_crash_a_node_nor_exhaust_its_memory() {
     let directory = tempfile::tempdir().unwrap();
     let address = free_address();
     let mut node = Node::start(&single(&address, directory.path()), false);
@@ -83,7 +83,7 @@ fn any_bytes_at_the_port_neither_end_a_node_nor_make_it_grow() {
         vec(any::<u8>(), 0..300),
         vec(frame(), 0..12).prop_map(|frames| [PREFACE, &frames.concat()].concat()),
     ];
-    // Small numbers name variants; lengths may claim almost everything.
+    // Small numbers select enum variants; 0xff produces huge lengths.
     let message = vec(prop_oneof![6 => 0..8_u8, 1 => Just(0xff), 1 => any::<u8>()], 0..60);
     let mut runner = TestRunner::deterministic();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -96,12 +96,12 @@ fn any_bytes_at_the_port_neither_end_a_node_nor_make_it_grow() {
             for method in METHODS {
                 call(&mut grpc, method, message.new_tree(&mut runner).unwrap().current()).await;
             }
-            // A node trusts what its peers say, so these say that there are more messages than there are.
+            // A node trusts well-formed Raft messages, so make the batch undecodable with a huge length.
             let message = message.new_tree(&mut runner).unwrap().current();
             call(&mut grpc, "Deliver", [&[0xff; 9][..], &[1], &message].concat()).await;
         });
     }
-    // Two bytes for each step, which takes a hundred when it is decoded.
+    // Each step is two bytes encoded, and about a hundred decoded.
     let then = vec![Step::Get { key: Bytes::new() }; 1_000_000];
     let operation = Operation::Transaction(Transaction { then, ..Transaction::default() });
     let placement = Placement { session: SessionId(1), sequence: 1, established: false };
@@ -110,8 +110,8 @@ fn any_bytes_at_the_port_neither_end_a_node_nor_make_it_grow() {
     runtime.block_on(call(&mut grpc, "Ask", request));
     runtime.block_on(async {
         let mut client = client(&address);
-        client.put("x", "1", PATIENCE).await.unwrap();
-        assert_eq!(client.get("x", PATIENCE).await.unwrap().as_deref(), Some(&b"1"[..]));
+        client.put("x", "1", TIMEOUT).await.unwrap();
+        assert_eq!(client.get("x", TIMEOUT).await.unwrap().as_deref(), Some(&b"1"[..]));
     });
     let grown = peak_kib(&node).saturating_sub(before);
     assert!(grown < MAX_GROWTH_KIB, "the node has grown by {grown} KiB");

@@ -1,7 +1,7 @@
-//! Changes of the cluster and the other verbs of `labrys-store ctl`: nodes in this process, `ctl` as processes.
+//! Membership changes and other `ctl` commands. The nodes run in-process, and `ctl` as a binary.
 
 use crate::common::process::binary;
-use crate::common::{Cluster, PATIENCE, block_on};
+use crate::common::{Cluster, TIMEOUT, block_on};
 use labrys_store::client::{ClientOptions, StoreClient};
 use labrys_store::raft::ReadMode;
 use serde_json::{Value, json};
@@ -9,26 +9,26 @@ use serde_json::{Value, json};
 const DONE: i32 = 0;
 const DID_NOT_HAPPEN: i32 = 11;
 
-/// The exit code of a verb, and what it printed: an answer, or the one line about what is wrong.
+/// Runs `ctl`, and returns its exit code with its JSON output or its one-line error.
 async fn ctl(endpoints: &str, arguments: &[&str]) -> (i32, Value) {
     let mut command = binary();
     command.args(["ctl", "--timeout-ms", "20000", "--endpoints", endpoints]).args(arguments);
     let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap().trim_end().to_owned();
-    let (answer, complaint) = (text(output.stdout), text(output.stderr));
-    assert!(complaint.lines().count() <= 1, "one line: {complaint}");
-    let shown = if complaint.is_empty() { serde_json::from_str(&answer).unwrap() } else { json!(complaint) };
+    let (answer, error) = (text(output.stdout), text(output.stderr));
+    assert!(error.lines().count() <= 1, "one line: {error}");
+    let shown = if error.is_empty() { serde_json::from_str(&answer).unwrap() } else { json!(error) };
     (output.status.code().unwrap(), shown)
 }
 
-/// The same, of a verb that succeeds.
+/// Runs a `ctl` command that must succeed.
 async fn done(cluster: &Cluster, arguments: &[&str]) -> Value {
     let (code, shown) = ctl(&cluster.addresses().join(","), arguments).await;
     assert_eq!(code, DONE, "{arguments:?}: {shown}");
     shown
 }
 
-/// Id and role of each member.
+/// Returns the id and role of each member.
 async fn roles(cluster: &Cluster) -> Vec<(u64, String)> {
     let list = done(cluster, &["members", "list"]).await;
     let role = |member: &Value| (member["id"].as_u64().unwrap(), member["role"].as_str().unwrap().to_owned());
@@ -40,12 +40,12 @@ fn voters(ids: &[u64]) -> Vec<(u64, String)> {
 }
 
 #[test]
-fn a_node_is_added_catches_up_gets_a_vote_leads_and_another_goes() {
+fn node_is_added_promoted_and_made_leader_and_another_is_removed() {
     block_on(async {
         let mut cluster = Cluster::start(3);
         let first_leader = cluster.leader().await;
         let mut client = cluster.client(0);
-        client.put("x", "1", PATIENCE).await.unwrap();
+        client.put("x", "1", TIMEOUT).await.unwrap();
 
         cluster.join(4);
         let address = cluster.peers[&4].clone();
@@ -56,7 +56,7 @@ fn a_node_is_added_catches_up_gets_a_vote_leads_and_another_goes() {
 
         assert_eq!(done(&cluster, &["transfer-leader", "4"]).await, json!({ "leader": 4 }));
         assert_eq!(done(&cluster, &["--only", "members", "list"]).await["node"], 1);
-        client.put("x", "2", PATIENCE).await.unwrap();
+        client.put("x", "2", TIMEOUT).await.unwrap();
         let leaves = first_leader.to_string();
         done(&cluster, &["members", "remove", &leaves]).await;
         cluster.kill(first_leader);
@@ -64,19 +64,19 @@ fn a_node_is_added_catches_up_gets_a_vote_leads_and_another_goes() {
         let left: Vec<u64> = (1..=4).filter(|id| *id != first_leader).collect();
         assert_eq!(roles(&cluster).await, voters(&left));
 
-        // Its configuration is in its log: it is found there again, whatever it is started with.
+        // The configuration is recovered from the log, regardless of the flags.
         cluster.kill(4);
         cluster.restart(4);
         cluster.leader().await;
         assert_eq!(roles(&cluster).await, voters(&left));
         let mut client = cluster.client(0);
-        assert_eq!(client.get("x", PATIENCE).await.unwrap().as_deref(), Some(&b"2"[..]));
+        assert_eq!(client.get("x", TIMEOUT).await.unwrap().as_deref(), Some(&b"2"[..]));
         cluster.settled().await;
     });
 }
 
 #[test]
-fn several_are_replaced_at_once_the_leader_among_them() {
+fn joint_change_replaces_several_nodes_including_the_leader() {
     block_on(async {
         let mut cluster = Cluster::start(3);
         let leader = cluster.leader().await;
@@ -95,12 +95,12 @@ fn several_are_replaced_at_once_the_leader_among_them() {
         let left: Vec<u64> = (1..=5).filter(|id| ![leader, other].contains(id)).collect();
         cluster.leader().await;
         assert_eq!(roles(&cluster).await, voters(&left));
-        cluster.client(1).put("x", "1", PATIENCE).await.unwrap();
+        cluster.client(1).put("x", "1", TIMEOUT).await.unwrap();
     });
 }
 
 #[test]
-fn what_changes_is_watched_from_a_revision_on_and_by_prefix() {
+fn watch_starts_at_a_revision_and_filters_by_prefix() {
     block_on(async {
         let cluster = Cluster::start(3);
         cluster.leader().await;
@@ -115,7 +115,7 @@ fn what_changes_is_watched_from_a_revision_on_and_by_prefix() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_for_certain_with_the_reason() {
+fn invalid_commands_are_refused_definitely_with_a_reason() {
     block_on(async {
         let cluster = Cluster::start(1);
         cluster.leader().await;
@@ -157,13 +157,13 @@ fn a_leadership_transfer_that_fails_leaves_the_leader_in_place() {
         assert_ne!(code, DONE, "{shown}");
         assert!(shown.as_str().unwrap().contains("not taken over in time"), "{shown}");
         let mut client = cluster.client(usize::try_from(leader).unwrap() - 1);
-        client.put("x", "1", PATIENCE).await.unwrap();
-        assert_ne!(cluster.leader().await, target, "it is not there");
+        client.put("x", "1", TIMEOUT).await.unwrap();
+        assert_ne!(cluster.leader().await, target, "the target is down");
     });
 }
 
 #[test]
-fn a_read_sees_what_was_written_before_in_every_mode_and_at_every_node_that_answers_it() {
+fn reads_see_earlier_writes_in_every_mode_and_at_every_node() {
     block_on(async {
         let cluster = Cluster::start(3);
         cluster.leader().await;
@@ -171,13 +171,13 @@ fn a_read_sees_what_was_written_before_in_every_mode_and_at_every_node_that_answ
         for mode in ReadMode::ALL {
             for node in 0..3 {
                 let value = format!("{mode} {node}");
-                writer.put("x", value.clone(), PATIENCE).await.unwrap();
+                writer.put("x", value.clone(), TIMEOUT).await.unwrap();
                 if *mode == ReadMode::Local {
                     cluster.settled().await;
                 }
                 let options = ClientOptions { read_mode: *mode, ..ClientOptions::default() };
                 let mut reader = StoreClient::connect(cluster.addresses(), node, options).unwrap();
-                let found = reader.get("x", PATIENCE).await.unwrap();
+                let found = reader.get("x", TIMEOUT).await.unwrap();
                 assert_eq!(found.as_deref(), Some(value.as_bytes()), "{mode} at {node}");
             }
         }
@@ -185,7 +185,7 @@ fn a_read_sees_what_was_written_before_in_every_mode_and_at_every_node_that_answ
 }
 
 #[test]
-fn a_snapshot_replaces_the_log_and_old_states_are_dropped_and_nothing_else_is_lost() {
+fn snapshot_defrag_and_compact_keep_the_current_data() {
     block_on(async {
         let cluster = Cluster::start_adjusted(1, |options| options.raft.kept_entries = 0);
         cluster.leader().await;

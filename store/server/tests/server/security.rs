@@ -1,4 +1,4 @@
-//! Mutual TLS and the token, from the flags to the peers.
+//! Mutual TLS and tokens, for clients and peers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::process::Output;
 use std::time::Instant;
 
 use crate::common::process::{Node, binary, free_address, refused};
-use crate::common::{PATIENCE, block_on};
+use crate::common::{TIMEOUT, block_on};
 use labrys_store::api::node_client::NodeClient;
 use labrys_store::security::{Security, SecurityFiles};
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
@@ -21,7 +21,7 @@ fn written(directory: &Path, name: &str, content: &str) -> Option<PathBuf> {
     Some(file)
 }
 
-/// A certificate authority, made on the spot, so that nothing of it expires.
+/// A certificate authority generated per test, so that no fixture can expire.
 struct Authority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -39,7 +39,7 @@ impl Authority {
         Authority { directory, issuer: Issuer::new(parameters, key) }
     }
 
-    /// The files of `name`, whose certificate, for these hosts, this authority has signed.
+    /// Issues a certificate for `hosts` and returns its files.
     fn sign(&self, name: &str, hosts: &[&str]) -> SecurityFiles {
         self.sign_for(name, hosts, Vec::new())
     }
@@ -61,7 +61,7 @@ impl Authority {
     }
 }
 
-/// The flags that name these files.
+/// Returns the command-line flags for these files.
 fn flags(files: &SecurityFiles) -> Vec<String> {
     let pairs = [
         ("--tls-certificate", &files.tls_certificate),
@@ -73,7 +73,7 @@ fn flags(files: &SecurityFiles) -> Vec<String> {
     named.flat_map(|(flag, file)| [flag.to_owned(), file.display().to_string()]).collect()
 }
 
-/// Nodes as processes, each with the files that belong to it.
+/// Node processes, each with its own credentials.
 struct Nodes {
     addresses: Vec<String>,
     processes: Vec<Node>,
@@ -92,7 +92,7 @@ impl Nodes {
             (1..).zip(&addresses).map(|(id, address)| format!("{id}={address}")).collect();
         let processes = (1..).zip(files).map(|(id, files)| {
             let mut command = binary();
-            // No line has the secret, whoever it is for.
+            // Log at debug level, to check that no line contains the secret.
             command.env("LABRYS_LOG", "debug").args(["--id", &id.to_string(), "--peers", &peers.join(",")]);
             command.arg("--data-dir").arg(directory.path().join(format!("node-{id}"))).args(flags(files));
             command.args(more_flags);
@@ -101,14 +101,14 @@ impl Nodes {
         Nodes { processes: processes.collect(), addresses, _directory: directory }
     }
 
-    /// `ctl` with these files.
+    /// Runs `ctl` with these credentials.
     fn ctl(&self, files: &SecurityFiles, timeout_ms: &str, verb: &[&str]) -> Output {
         let mut command = binary();
         command.args(["ctl", "--timeout-ms", timeout_ms, "--endpoints", &self.addresses.join(",")]);
         command.args(flags(files)).args(verb).output().unwrap()
     }
 
-    /// What a verb prints that succeeds.
+    /// Runs a `ctl` command that must succeed, and returns its output.
     fn done(&self, files: &SecurityFiles, verb: &[&str]) -> String {
         let done = self.ctl(files, "30000", verb);
         assert!(done.status.success(), "{verb:?}: {}", String::from_utf8_lossy(&done.stderr));
@@ -117,7 +117,7 @@ impl Nodes {
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named_with_what_is_wrong() {
+fn invalid_credential_files_are_reported() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str, content: &str| written(directory.path(), name, content);
     let authority = Authority::new(directory.path(), "authority");
@@ -149,9 +149,9 @@ fn files_that_cannot_be_used_are_named_with_what_is_wrong() {
     }
 }
 
-/// Nodes that reach a majority only if their links work, and clients that have everything, or not.
+/// The three nodes reach a quorum only if their links authenticate.
 #[test]
-fn with_tls_and_a_token_only_who_has_both_gets_in() {
+fn client_needs_both_the_certificate_and_the_token() {
     let directory = tempfile::tempdir().unwrap();
     let authority = Authority::new(directory.path(), "authority");
     let stranger = Authority::new(directory.path(), "stranger");
@@ -161,7 +161,7 @@ fn with_tls_and_a_token_only_who_has_both_gets_in() {
     let user = SecurityFiles { token_file: token.clone(), ..authority.sign("user", &[]) };
     let nodes = Nodes::start(&[&node, &node, &node]);
 
-    // Each kind of verb goes by a connection of its own.
+    // These commands use different kinds of connection.
     for verb in
         [&["put", "x", "1"][..], &["watch", "--from", "1", "--count", "1"], &["status"], &["members", "list"]]
     {
@@ -176,13 +176,14 @@ fn with_tls_and_a_token_only_who_has_both_gets_in() {
     for (files, expected) in [
         (SecurityFiles { token_file: None, ..user.clone() }, "missing token"),
         (SecurityFiles { token_file: wrong, ..user.clone() }, "wrong token"),
-        (plain, "the other side may want TLS"),
-        (anonymous, "the other side wants a certificate"),
+        (plain, "the other side may require TLS"),
+        (anonymous, "the other side requires a certificate"),
         (foreign, "the CA of the other side has not signed the certificate"),
         (misled, "the CA in --tls-ca has not signed the certificate"),
     ] {
-        let deadline = Instant::now() + PATIENCE;
-        // A connection that the other side closes may be gone before its last word is read. A command shows only its last attempt, so most are short.
+        let deadline = Instant::now() + TIMEOUT;
+        // A closed connection may lose the TLS alert, so retry. `ctl` shows only its last attempt, so most timeouts are
+        // short.
         for timeout_ms in ["1000"].into_iter().chain(["20", "20", "20", "20", "100"].into_iter().cycle()) {
             let refused = nodes.ctl(&files, timeout_ms, &["put", "stolen", "1"]);
             let text = String::from_utf8(refused.stderr).unwrap();
@@ -197,14 +198,14 @@ fn with_tls_and_a_token_only_who_has_both_gets_in() {
     assert!(!format!("{:?}", Security::load(&user).unwrap()).contains(SECRET));
     for node in nodes.processes {
         node.signal(nix::sys::signal::Signal::SIGTERM);
-        let (lines, _) = node.event_that("stopped", |_| true);
+        let (lines, _) = node.event_matching("stopped", |_| true);
         assert!(lines.len() > 10 && !lines.iter().any(|line| line.contains(SECRET)), "{lines:?}");
     }
 }
 
-/// Two nodes that agree, and a third whose token or TLS differs: they go on without it, and each side says why.
+/// One of three nodes has a different token or no TLS. The others continue without it, and both sides log the reason.
 #[test]
-fn a_peer_with_other_files_is_refused_and_both_sides_say_why() {
+fn peer_with_other_credentials_is_refused_and_both_sides_log_why() {
     let directory = tempfile::tempdir().unwrap();
     let signed = Authority::new(directory.path(), "authority").sign("node", &["127.0.0.1"]);
     let token = |name: &str, secret: &str| written(directory.path(), name, secret);
@@ -212,12 +213,12 @@ fn a_peer_with_other_files_is_refused_and_both_sides_say_why() {
     let other_token = SecurityFiles { token_file: token("other", "another"), ..signed };
     let plain = SecurityFiles { token_file: node.token_file.clone(), ..SecurityFiles::default() };
     for (odd, of_node, of_odd) in
-        [(&other_token, "wrong token", "wrong token"), (&plain, "talks in plain text", "may want TLS")]
+        [(&other_token, "wrong token", "wrong token"), (&plain, "uses plaintext", "may require TLS")]
     {
         let mut nodes = Nodes::start(&[&node, &node, odd]);
         for (process, peer, expected) in [(0, 3, of_node), (1, 3, of_node), (2, 1, of_odd)] {
             let is_of_peer = |line: &serde_json::Value| line["peer"] == peer;
-            let (_, line) = nodes.processes[process].event_that("peer_refused", is_of_peer);
+            let (_, line) = nodes.processes[process].event_matching("peer_refused", is_of_peer);
             assert!(line["error"].as_str().unwrap().contains(expected), "{line}");
         }
         nodes.addresses.pop();

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Every role, in term 2.
+/// Returns a node in each role, all in term 2.
 fn in_every_role() -> Vec<(Role, Solo)> {
     let follower = Solo::new(3, 2, &[1]);
     let mut pre_candidate = Solo::new(3, 2, &[1]);
@@ -19,7 +19,7 @@ fn in_every_role() -> Vec<(Role, Solo)> {
 }
 
 #[test]
-fn a_server_that_sees_a_higher_term_takes_it_and_follows() {
+fn higher_term_is_adopted_in_every_role() {
     for (role, mut solo) in in_every_role() {
         solo.append(2, 3, (1, 1), &[], 0);
         let status = solo.node.status();
@@ -34,7 +34,7 @@ fn a_server_that_sees_a_higher_term_takes_it_and_follows() {
 }
 
 #[test]
-fn a_request_of_an_old_term_is_refused_with_the_present_term() {
+fn stale_request_is_rejected_with_the_current_term() {
     for (role, mut solo) in in_every_role() {
         for (body, kind) in [(vote(9, 1), "vote"), (append_body(), "append")] {
             let effects = solo.receive(2, 1, body);
@@ -96,7 +96,7 @@ fn election_timeouts_are_random_and_within_their_bounds() {
     // Reference: section 5.2
 }
 
-/// When a node campaigns again, if nobody answers: after each campaign, how much time passed since the one before.
+/// Returns the intervals between the first `campaigns` campaigns of a node that gets no replies.
 fn waits(config: Config, campaigns: usize) -> Vec<u64> {
     let mut solo = Solo::with(config, 1, &[]);
     let mut wait_ms = || (1..=1000).find(|_| !sent(&solo.pass(1)).is_empty()).expect("a campaign");
@@ -104,9 +104,9 @@ fn waits(config: Config, campaigns: usize) -> Vec<u64> {
 }
 
 #[test]
-fn a_fruitless_campaign_is_repeated_soon_and_then_after_longer_and_longer_ranges_of_timeouts() {
-    let longest = |place: usize, pre_vote: bool| {
-        let of_seed = |seed| waits(Config { seed, pre_vote, ..config(1, 3) }, 6)[place];
+fn failed_campaign_is_retried_quickly_and_then_with_growing_jitter() {
+    let longest = |position: usize, pre_vote: bool| {
+        let of_seed = |seed| waits(Config { seed, pre_vote, ..config(1, 3) }, 6)[position];
         let all: Vec<u64> = (0..100).map(of_seed).collect();
         (all.iter().min().copied().unwrap_or(0), all.iter().max().copied().unwrap_or(0))
     };
@@ -116,10 +116,10 @@ fn a_fruitless_campaign_is_repeated_soon_and_then_after_longer_and_longer_ranges
     }
     let (least, most) = longest(4, true);
     assert!(least >= 100 && (180..200).contains(&most), "then as in the paper: {least} to {most} ms");
-    // Without trial rounds each retry is a new term, which takes others' votes away: none of them comes soon.
-    for (place, limit) in [(0, 125), (1, 150), (2, 200), (5, 200)] {
-        let (least, most) = longest(place, false);
-        assert!(least >= 100 && most <= limit && most > limit - 20, "{place}: {least} to {most} ms");
+    // Without pre-vote, each retry starts a new term and disrupts other candidates, so none is quick.
+    for (position, limit) in [(0, 125), (1, 150), (2, 200), (5, 200)] {
+        let (least, most) = longest(position, false);
+        assert!(least >= 100 && most <= limit && most > limit - 20, "{position}: {least} to {most} ms");
     }
     // Reference: section 5.2 (each candidate restarts its randomised timeout); thesis 9.3
 }
@@ -133,7 +133,7 @@ fn a_handicap_lets_all_others_campaign_first_and_is_off_by_default() {
         let (without, with_two) = (first_wait(seed, 0), first_wait(seed, 2));
         assert_eq!(with_two, without + 200, "two more election timeouts");
     }
-    // Nothing but time hangs on it: it votes, and it leads if it is elected.
+    // The handicap affects only timing: the node still votes and campaigns.
     let mut solo = Solo::with(Config { election_handicap: 2, ..config(1, 3) }, 1, &[]);
     assert_eq!(granted(&solo.receive(2, 2, vote(0, 0))), Some(true));
     solo.pass(400);
@@ -154,7 +154,7 @@ fn of_two_simultaneous_candidates_one_withdraws() {
         let answer = granted(&solo.receive(2, 2, pre_vote));
         let role = solo.node.status().role;
         assert_eq!((answer, role == Role::Follower), (Some(withdraws), withdraws), "{log:?} {rival_last:?}");
-        // What it was granted before counts no more; and if nobody is elected, it soon tries again.
+        // A withdrawn node ignores earlier grants, and retries soon if no leader emerges.
         solo.receive(2, 2, MessageBody::PreVoteReply { granted: true });
         let expected = if withdraws { Role::Follower } else { Role::Candidate };
         assert_eq!(solo.node.status().role, expected);
@@ -163,7 +163,7 @@ fn of_two_simultaneous_candidates_one_withdraws() {
             assert_eq!(solo.node.status().role, Role::PreCandidate);
         }
     }
-    // Of equal logs the one with the higher id goes on, and grants the other what it asks for.
+    // With equal logs, the higher id wins.
     let mut solo = Solo::with(Config { id: NodeId(1), ..config(1, 3) }, 1, &[1]);
     solo.pass(200);
     let pre_vote = MessageBody::PreVote { last_index: LogIndex(1), last_term: Term(1) };
@@ -174,19 +174,19 @@ fn of_two_simultaneous_candidates_one_withdraws() {
 }
 
 #[test]
-fn a_grant_by_a_node_without_a_vote_is_not_kept() {
+fn votes_from_non_voters_are_not_recorded() {
     for pre_vote in [false, true] {
         let mut solo = Solo::with(Config { pre_vote, ..config(1, 3) }, 1, &[]);
         solo.pass(200);
         let term = solo.node.status().term.0 + u64::from(pre_vote);
         let before = crate::states::fingerprint(&solo.node);
-        for stranger in 4..9 {
+        for non_voter in 4..9 {
             let body = if pre_vote {
                 MessageBody::PreVoteReply { granted: true }
             } else {
                 MessageBody::VoteReply { granted: true }
             };
-            assert_eq!(solo.receive(stranger, term, body), []);
+            assert_eq!(solo.receive(non_voter, term, body), []);
         }
         assert_eq!(crate::states::fingerprint(&solo.node), before, "pre-vote {pre_vote}");
     }
@@ -194,7 +194,7 @@ fn a_grant_by_a_node_without_a_vote_is_not_kept() {
 }
 
 #[test]
-fn at_most_one_vote_is_given_in_a_term_and_the_same_one_again_if_asked_again() {
+fn at_most_one_vote_per_term_and_repeated_requests_get_the_same_reply() {
     let mut solo = Solo::new(5, 1, &[]);
     assert_eq!(granted(&solo.receive(2, 2, vote(0, 0))), Some(true));
     assert_eq!(granted(&solo.receive(3, 2, vote(0, 0))), Some(false));
@@ -221,13 +221,13 @@ fn a_vote_is_for_logs_at_least_as_up_to_date_only() {
         let pre_vote = MessageBody::PreVote { last_index: LogIndex(last_index), last_term: Term(last_term) };
         let pre_vote = Solo::new(3, 2, log).receive(2, 3, pre_vote);
         assert_eq!(granted(&real), Some(expected), "{log:?} {last_index}/{last_term}");
-        assert_eq!(granted(&pre_vote), Some(expected), "{log:?} {last_index}/{last_term}, trial");
+        assert_eq!(granted(&pre_vote), Some(expected), "{log:?} {last_index}/{last_term}, pre-vote");
     }
     // Reference: section 5.4.1
 }
 
 #[test]
-fn a_vote_leaves_only_when_it_is_durable() {
+fn vote_is_sent_only_once_it_is_durable() {
     let mut solo = Solo::new(3, 1, &[]);
     solo.slow = true;
     assert_eq!(granted(&solo.receive(2, 2, vote(0, 0))), None);
@@ -240,7 +240,7 @@ fn a_vote_leaves_only_when_it_is_durable() {
 }
 
 #[test]
-fn a_vote_that_waits_for_the_disk_is_not_sent_when_its_term_is_over() {
+fn withheld_vote_is_dropped_when_its_term_ends() {
     let mut solo = Solo::new(5, 1, &[]);
     solo.slow = true;
     solo.receive(2, 2, vote(0, 0));
@@ -295,7 +295,7 @@ fn a_pre_vote_changes_neither_term_nor_vote_of_any_node() {
 }
 
 #[test]
-fn a_node_with_a_recent_leader_disregards_vote_requests_for_an_election_timeout() {
+fn node_with_a_live_leader_ignores_vote_requests_for_an_election_timeout() {
     let pre_vote = MessageBody::PreVote { last_index: LogIndex(9), last_term: Term(9) };
     let mut solo = Solo::new(3, 1, &[]);
     solo.append(2, 1, (0, 0), &[], 0);

@@ -5,7 +5,7 @@ use labrys_raft::RefusalReason;
 use super::*;
 
 #[test]
-fn a_new_leader_speaks_up_at_once_and_then_at_every_heartbeat_interval() {
+fn new_leader_sends_heartbeats_immediately_and_then_at_each_interval() {
     let mut solo = Solo::new(3, 1, &[]);
     assert_eq!(sent(&solo.elect()).len(), 2);
     assert_eq!(sent(&solo.pass(19)).len(), 0);
@@ -14,7 +14,7 @@ fn a_new_leader_speaks_up_at_once_and_then_at_every_heartbeat_interval() {
 }
 
 #[test]
-fn a_leader_opens_its_term_with_an_entry_of_its_own() {
+fn new_leader_appends_a_noop() {
     let solo = Solo::leader(1, &[1]);
     assert_eq!(solo.terms(), [1, 2]);
     assert_eq!(solo.node.entry(LogIndex(2)).map(|entry| entry.payload.clone()), Some(Payload::Noop));
@@ -22,7 +22,7 @@ fn a_leader_opens_its_term_with_an_entry_of_its_own() {
 }
 
 #[test]
-fn only_a_leader_takes_proposals_and_reads_and_the_others_say_who_is() {
+fn only_the_leader_accepts_proposals_and_reads_and_others_redirect() {
     let mut solo = Solo::new(3, 1, &[]);
     let no_leader = RefusalReason::NotLeader { leader: None };
     assert_eq!(solo.propose(1), [Effect::Refused { token: Token(1), reason: no_leader }]);
@@ -34,7 +34,7 @@ fn only_a_leader_takes_proposals_and_reads_and_the_others_say_who_is() {
 }
 
 #[test]
-fn a_late_refusal_of_what_is_acknowledged_since_changes_nothing() {
+fn stale_rejection_changes_nothing() {
     let mut solo = Solo::leader(1, &[1, 1]);
     solo.acknowledge(2, 3);
     let rejection = AppendRejection { rejected: LogIndex(2), hint_index: LogIndex(1), hint_term: Term(1) };
@@ -48,7 +48,7 @@ fn a_late_refusal_of_what_is_acknowledged_since_changes_nothing() {
 }
 
 #[test]
-fn a_follower_silent_for_an_election_timeout_is_asked_again_from_where_it_agreed() {
+fn silent_follower_is_probed_again_from_its_match_index() {
     let mut solo = Solo::leader(1, &[]);
     solo.acknowledge(2, 0);
     solo.acknowledge(3, 1);
@@ -61,7 +61,7 @@ fn a_follower_silent_for_an_election_timeout_is_asked_again_from_where_it_agreed
         };
         to_it.filter_map(prev).collect::<Vec<_>>()
     };
-    assert_eq!(prevs(&solo.pass(50), 2), [2], "what was sent is believed to arrive");
+    assert_eq!(prevs(&solo.pass(50), 2), [2], "sent entries are assumed to arrive");
     solo.acknowledge(3, 2);
     assert_eq!(prevs(&solo.pass(50), 2), [0], "after a silence it is not");
     // Reference: section 5.3 (retrying indefinitely)
@@ -84,7 +84,7 @@ fn an_entry_of_the_leaders_term_is_committed_when_a_majority_has_it_on_disk() {
 }
 
 #[test]
-fn an_entry_of_an_earlier_term_is_committed_only_with_one_of_the_present() {
+fn entry_of_an_earlier_term_commits_only_with_one_of_the_current_term() {
     let mut solo = Solo::leader(2, &[1, 2]);
     solo.acknowledge(2, 2);
     solo.acknowledge(3, 2);
@@ -115,7 +115,7 @@ fn a_leader_never_drops_an_entry_of_its_own() {
 }
 
 #[test]
-fn what_a_deposed_leader_leaves_undone_ends_as_unknown() {
+fn pending_requests_of_a_deposed_leader_end_as_unknown() {
     let mut solo = Solo::leader(1, &[]);
     solo.propose(1);
     solo.step(read(2));

@@ -1,4 +1,4 @@
-//! AppendEntries at the follower, and applying (paper 5.3).
+//! AppendEntries on a follower, and applying entries (paper 5.3).
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn committed_entries_are_applied_in_order_once_and_only_up_to_the_commit_index()
 }
 
 #[test]
-fn an_append_is_refused_if_the_log_has_no_matching_entry_before_it_even_a_heartbeat() {
+fn append_or_heartbeat_without_a_matching_previous_entry_is_rejected() {
     for (log, prev) in [(&[1][..], (2, 1)), (&[1, 1], (2, 2)), (&[], (1, 1))] {
         for terms in [&[][..], &[2]] {
             let mut solo = Solo::new(3, 2, log);
@@ -35,7 +35,7 @@ fn an_append_is_refused_if_the_log_has_no_matching_entry_before_it_even_a_heartb
 }
 
 #[test]
-fn a_conflicting_entry_and_all_after_it_are_dropped_and_what_is_missing_is_appended() {
+fn conflicting_entries_are_truncated_and_new_ones_appended() {
     let cases: [(Terms, Position, Terms, Terms); 6] = [
         (&[1, 2], (2, 2), &[3], &[1, 2, 3]),
         (&[1, 2], (1, 1), &[3, 4], &[1, 3, 4]),
@@ -53,7 +53,7 @@ fn a_conflicting_entry_and_all_after_it_are_dropped_and_what_is_missing_is_appen
 }
 
 #[test]
-fn an_acknowledgement_leaves_only_when_the_entries_are_durable() {
+fn acknowledgement_is_sent_only_once_the_entries_are_durable() {
     let mut solo = Solo::new(3, 1, &[]);
     solo.slow = true;
     assert_eq!(outcome(&solo.append(2, 1, (0, 0), &[1, 1], 0)), None);
@@ -65,11 +65,11 @@ fn an_acknowledgement_leaves_only_when_the_entries_are_durable() {
 }
 
 #[test]
-fn an_old_batch_that_reaches_the_disk_late_does_not_vouch_for_what_has_replaced_its_entries() {
+fn late_sync_of_replaced_entries_does_not_make_their_replacements_durable() {
     let mut solo = Solo::new(3, 1, &[]);
     solo.slow = true;
     solo.append(2, 1, (0, 0), &[1, 1], 0);
-    // The new term goes to the disk before the entries of its leader do.
+    // The new term is written before its leader's entries.
     solo.append(3, 2, (9, 2), &[], 0);
     let with_term = solo.written;
     solo.append(3, 2, (1, 1), &[2], 0);
@@ -81,7 +81,7 @@ fn an_old_batch_that_reaches_the_disk_late_does_not_vouch_for_what_has_replaced_
 }
 
 #[test]
-fn the_commit_index_follows_the_leaders_but_not_beyond_the_last_entry_that_the_message_vouches_for() {
+fn commit_index_follows_the_leader_only_up_to_the_last_new_entry() {
     let cases = [
         ((3, 1), &[2][..], 3, 3),
         ((3, 1), &[2], 4, 4),
@@ -98,7 +98,7 @@ fn the_commit_index_follows_the_leaders_but_not_beyond_the_last_entry_that_the_m
 }
 
 #[test]
-fn a_refusal_says_where_the_logs_may_agree_by_term() {
+fn rejection_hints_where_the_logs_may_match_by_term() {
     let cases: [(Terms, Position, Position); 4] = [
         (&[1, 1], (9, 5), (2, 1)),
         (&[1, 1, 4, 4, 4, 4], (5, 3), (2, 1)),

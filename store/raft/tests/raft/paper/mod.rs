@@ -1,6 +1,5 @@
-//! A test per rule of the paper's Figure 2 (and of the thesis where it goes further), on one node whose peers are the test.
-//!
-//! Node 1 is the one under test; every test says at its end which section it is about.
+//! One test per rule of the paper's Figure 2 and of the thesis. Each drives node 1 alone and plays its peers, and cites
+//! its source at the end.
 
 mod elections;
 mod leaders;
@@ -14,11 +13,11 @@ use labrys_raft::{
 
 use crate::cluster::config;
 
-/// A node, and a disk that answers at once unless it is `slow`.
+/// A single node, with a disk that completes writes immediately unless it is `slow`.
 struct Solo {
     node: Node,
     slow: bool,
-    /// The last batch handed out.
+    /// The last batch issued.
     written: Sequence,
     batches: Vec<PersistBatch>,
     now_ms: u64,
@@ -29,7 +28,7 @@ type Terms = &'static [u64];
 /// Index and term.
 type Position = (u64, u64);
 
-/// Entries with these terms, from index `first` on.
+/// Returns entries with these terms, starting at index `first`.
 fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
     let entry = |(offset, term): (usize, &u64)| Entry {
         term: Term(*term),
@@ -40,7 +39,7 @@ fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
 }
 
 impl Solo {
-    /// One of `voters` nodes, in `term`, with a log of these terms.
+    /// Creates one of `voters` nodes, in `term`, with a log of these terms.
     fn new(voters: u64, term: u64, log: &[u64]) -> Solo {
         Solo::with(config(1, voters), term, log)
     }
@@ -48,11 +47,11 @@ impl Solo {
     fn with(config: Config, term: u64, log: &[u64]) -> Solo {
         let hard_state = HardState { term: Term(term), voted_for: None };
         let recovered = Recovered { hard_state, entries: entries(1, log), ..Recovered::default() };
-        let node = Node::new(config, recovered, 0).expect("a good configuration");
+        let node = Node::new(config, recovered, 0).expect("a valid configuration");
         Solo { node, slow: false, written: Sequence(0), batches: Vec::new(), now_ms: 0 }
     }
 
-    /// One of three, leader of the term after `term`, elected by node 2.
+    /// Creates one of three nodes as the leader of `term + 1`, elected by node 2.
     fn leader(term: u64, log: &[u64]) -> Solo {
         let mut solo = Solo::new(3, term, log);
         solo.elect();
@@ -98,7 +97,7 @@ impl Solo {
         self.step(Input::Receive(Message { from: NodeId(from), to: NodeId(1), term: Term(term), body }))
     }
 
-    /// An append from the leader `from` of `term`.
+    /// Delivers an append from leader `from` in `term`.
     fn append(&mut self, from: u64, term: u64, prev: (u64, u64), terms: &[u64], commit: u64) -> Vec<Effect> {
         let body = MessageBody::Append {
             prev_index: LogIndex(prev.0),
@@ -131,7 +130,7 @@ impl Solo {
     }
 }
 
-/// What is sent, by kind of body.
+/// Returns the bodies of the sent messages.
 fn sent(effects: &[Effect]) -> Vec<&MessageBody> {
     messages(effects).into_iter().map(|message| &message.body).collect()
 }

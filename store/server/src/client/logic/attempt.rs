@@ -1,5 +1,4 @@
-//! What goes into the client's logic and what comes out of it: requests, attempts, replies, actions; and which replies can be
-//! answers to which requests.
+//! Inputs and outputs of the client logic, and the check that a reply matches its request.
 
 use labrys_raft::{Change, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
@@ -8,69 +7,68 @@ use crate::client::errors::{AttemptError, ClientError};
 use crate::machine::{Done, Found, Operation, Query, Reading, Step, StepResult, Written};
 use crate::server::ClientRequest;
 
-/// Names one attempt.
+/// Identifies one attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// What the caller wants.
+/// An operation requested by the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Read something.
+    /// A read.
     Read(Query),
-    /// Change something.
+    /// A write.
     Write(Operation),
-    /// Change the members of the cluster.
+    /// A membership change.
     Change(Change),
-    /// Have another node lead: this one, or the voter whose log has come furthest.
+    /// A leadership transfer to this node, or to the most up-to-date voter.
     Transfer(Option<NodeId>),
 }
 
-/// A request to a node.
+/// One attempt of an operation, sent to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
-    /// Names it.
+    /// The attempt's id.
     pub request: RequestId,
     /// Position of the node in the client's list.
     pub node: usize,
-    /// What to send.
+    /// The request to send.
     pub body: ClientRequest,
-    /// The time it has, in milliseconds; the server is told, too.
+    /// The attempt's timeout, which is also sent to the server.
     pub timeout_ms: u64,
 }
 
-/// How an operation succeeded, as far as it did: a read that found no such revision, and a write that found its condition not to
-/// hold, have succeeded as well.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// The result of an executed operation. This includes a read of a missing revision and a write whose condition failed.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Success {
     /// A read.
     Read(Reading),
     /// A write.
     Written(Written),
-    /// The members have changed, and that is committed at `index`.
+    /// The membership change was committed at `index`.
     MembershipChanged { index: LogIndex },
-    /// Leadership was handed over to `leader`.
+    /// Leadership was transferred to `leader`.
     Transferred { leader: NodeId },
 }
 
 impl Success {
-    pub(super) fn fits(&self, request: &Request) -> bool {
+    pub(super) fn matches(&self, request: &Request) -> bool {
         match (self, request) {
-            (Success::Read(reading), Request::Read(query)) => reading_fits(&reading.found, query),
-            (Success::Written(written), Request::Write(operation)) => done_fits(&written.done, operation),
+            (Success::Read(reading), Request::Read(query)) => reading_matches(&reading.found, query),
+            (Success::Written(written), Request::Write(operation)) => done_matches(&written.done, operation),
             (Success::MembershipChanged { .. }, Request::Change(_)) => true,
             (Success::Transferred { .. }, Request::Transfer(_)) => true,
             _ => false,
         }
     }
 
-    /// A log index proves that the write went through the state machine, which knows the session since then.
+    /// Returns whether the state machine now knows the session, which a log index proves.
     pub(super) fn proves_session(&self) -> bool {
         matches!(self, Success::Written(written) if written.index > LogIndex(0))
     }
 }
 
-fn reading_fits(found: &Found, query: &Query) -> bool {
+fn reading_matches(found: &Found, query: &Query) -> bool {
     matches!(
         (found, query),
         (Found::Revision, Query::Revision)
@@ -79,14 +77,14 @@ fn reading_fits(found: &Found, query: &Query) -> bool {
     )
 }
 
-fn done_fits(done: &Done, operation: &Operation) -> bool {
+fn done_matches(done: &Done, operation: &Operation) -> bool {
     match operation {
-        Operation::Step(step) => matches!(done, Done::Step(result) if result_fits(result, step)),
+        Operation::Step(step) => matches!(done, Done::Step(result) if result_matches(result, step)),
         Operation::Transaction(transaction) => match done {
             Done::Transaction { held, results } => {
                 let steps = if *held { &transaction.then } else { &transaction.otherwise };
                 steps.len() == results.len()
-                    && results.iter().zip(steps).all(|(result, step)| result_fits(result, step))
+                    && results.iter().zip(steps).all(|(result, step)| result_matches(result, step))
             }
             done => matches!(done, Done::Aborted { .. }),
         },
@@ -104,13 +102,13 @@ fn done_fits(done: &Done, operation: &Operation) -> bool {
     }
 }
 
-fn result_fits(result: &StepResult, step: &Step) -> bool {
+fn result_matches(result: &StepResult, step: &Step) -> bool {
     matches!(
         (result, step),
         (StepResult::Problem(_), _)
             | (StepResult::Value(_), Step::Get { .. })
             | (StepResult::Range(_), Step::Range(_))
-            // A comparison that was made at proposal (a defect) is a put in the log.
+            // With a defect, the comparison happens at proposal time and the log contains a put.
             | (StepResult::Put, Step::Put { .. } | Step::CompareAndSet { .. })
             | (StepResult::Swapped | StepResult::NotSwapped { .. }, Step::CompareAndSet { .. })
             | (StepResult::Deleted { .. }, Step::Delete { .. })
@@ -119,30 +117,30 @@ fn result_fits(result: &StepResult, step: &Step) -> bool {
     )
 }
 
-/// What a node replied.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// A node's reply.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Done.
+    /// The operation was executed.
     Ok(Success),
-    /// Not this node. Who leads, and where that is reached, as far as known.
+    /// The node is not the leader. Includes the leader and its address, if known.
     NotLeader { leader: Option<NodeId>, address: Option<String> },
-    /// Anything else.
+    /// Any other failure.
     Failed { error: AttemptError, detail: String },
 }
 
 impl Reply {
-    /// That it failed, and why in words.
+    /// Returns a failure with a human-readable `detail`.
     pub fn failed(error: AttemptError, detail: impl Into<String>) -> Reply {
         Reply::Failed { error, detail: detail.into() }
     }
 
-    /// To a read under a lease that was over when the reply was there.
+    /// Returns the failure of a read whose lease expired before the reply was ready.
     pub fn lease_is_over() -> Reply {
         Reply::failed(AttemptError::LeaseOver, "the lease was over when the answer was there")
     }
 
-    /// The same, with the address of the leader that it names.
+    /// Fills in the leader's address in a `NotLeader` reply.
     #[must_use]
     pub fn with_address(self, address_of: impl Fn(NodeId) -> Option<String>) -> Reply {
         match self {
@@ -154,24 +152,24 @@ impl Reply {
     }
 }
 
-/// What happened.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// An input to the client logic.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// Time has passed.
     Tick,
-    /// The node has answered this attempt, or the transport failed.
+    /// The node's reply to an attempt, or a transport failure.
     Answer { request: RequestId, reply: Reply },
 }
 
-/// What to do.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// An output of the client logic.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send this.
+    /// Send this attempt.
     Send(Attempt),
-    /// Close the connection to the node at this position: what comes on it from now on is of no interest.
+    /// Close the connection to the node at this position, discarding late replies.
     Abandon { node: usize },
-    /// The operation has ended.
+    /// The operation is complete.
     Complete(Result<Success, ClientError>),
 }

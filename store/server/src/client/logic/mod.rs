@@ -1,17 +1,14 @@
-//! What a client does, without doing it: operations, replies, failures and the time go in; requests to send and one
-//! completion come out. The transport carries it out with sockets, a simulator without.
+//! The client as a state machine without I/O. Operations, replies and ticks go in; attempts and one completion come
+//! out. Both the tonic transport and the simulator drive it.
 //!
-//! Rules:
-//!
-//! - One operation at a time; its attempts come one after the other. A write's attempts all carry the same [`Placement`]. What has
-//!   none, a change of the members or of the leader, is not sent again once it may have taken effect.
-//! - Every attempt has a [`RequestId`] of its own, never used again. A reply with another id is not an answer.
-//! - An attempt that times out costs its connection ([`Action::Abandon`]), so that nothing late arrives on it.
-//! - The client starts with its preferred node and stays with a node that answers, unless each operation is to begin at the
-//!   preferred node. It goes on to the leader that a node names, and else, after a failure, to the next in line, with growing
-//!   pauses. Reads and writes each have their node: a node that answers reads is asked for reads, whoever takes the writes. No
-//!   cleverness hides a store that answers reads where it should not.
-//! - Whether a failed operation is definite: see [`super::errors`].
+//! - It runs one operation at a time, with sequential attempts. All attempts of a write carry the same [`Placement`].
+//!   Membership changes and transfers have none, so they are not retried after an indefinite error.
+//! - Every attempt has a unique [`RequestId`]. Replies with any other id are ignored.
+//! - A timed-out attempt closes its connection ([`Action::Abandon`]), so that no late reply arrives on it.
+//! - The client starts with its preferred node and stays with any node that serves it, unless `begins_at_preferred` is
+//!   set. It follows leader hints, and otherwise moves to the next node with exponential backoff. Reads and writes are
+//!   routed separately, so a node that wrongly serves reads keeps getting them and its bug stays visible.
+//! - [`super::errors`] defines when a failure is definite.
 
 mod attempt;
 #[cfg(test)]
@@ -26,24 +23,24 @@ use crate::server::ClientRequest;
 
 pub use attempt::{Action, Attempt, Event, Reply, Request, RequestId, Success};
 
-/// Most nodes that a client knows, those included that were named to it.
+/// Maximum known nodes, including those learned from leader hints.
 const MAX_NODES: usize = 64;
-/// The first pause after a failure; each further one is twice as long, up to the longest.
+/// The backoff doubles after each failure, from this value up to the maximum.
 const FIRST_BACKOFF_MS: u64 = 5;
 const MAX_BACKOFF_MS: u64 = 50;
 
-/// How a client behaves. Times in milliseconds.
+/// Client configuration.
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// An attempt that has no answer after this time is given up.
+    /// Timeout of each attempt.
     pub attempt_timeout_ms: u64,
-    /// The session; must be unique in the life of the cluster. `None`: drawn at random.
+    /// The session id, which must be unique over the cluster's lifetime. Random if `None`.
     pub session: Option<u128>,
-    /// TLS and the token. For the transport.
+    /// Credentials, used by the transport.
     pub security: Security,
-    /// How reads are answered. A node that answers is asked again: with `Follower` and `Local` that is the preferred one.
+    /// How reads are served. With `Follower` and `Local`, they normally stay on the preferred node.
     pub read_mode: ReadMode,
-    /// Each operation begins at the preferred node, whichever has answered the last one.
+    /// Whether each operation starts at the preferred node instead of the one that served the last.
     pub begins_at_preferred: bool,
 }
 
@@ -72,7 +69,7 @@ struct Running {
     deadline_ms: u64,
     phase: Phase,
     attempts: u32,
-    /// Redirections since the last pause.
+    /// Redirections since the last backoff.
     hops: usize,
     backoff_ms: u64,
     /// An earlier attempt may have taken effect.
@@ -85,13 +82,13 @@ impl Running {
         matches!(self.request, Request::Read(_))
     }
 
-    /// Nothing tells a second change of the cluster from the first.
-    fn can_be_repeated(&self) -> bool {
+    /// Membership changes and transfers are not deduplicated, so they cannot be retried while in doubt.
+    fn is_retryable(&self) -> bool {
         !self.in_doubt || matches!(self.request, Request::Read(_) | Request::Write(_))
     }
 }
 
-/// The client's state.
+/// The client's state machine.
 #[derive(Debug)]
 pub struct ClientLogic {
     nodes: Vec<String>,
@@ -108,7 +105,7 @@ pub struct ClientLogic {
 }
 
 impl ClientLogic {
-    /// A client of the nodes at `nodes` (at least one), whose first choice is number `preferred` (modulo their count).
+    /// Creates a client that tries `nodes[preferred % nodes.len()]` first. Panics if `nodes` is empty.
     pub fn new(
         nodes: Vec<String>,
         preferred: usize,
@@ -132,18 +129,19 @@ impl ClientLogic {
         }
     }
 
-    /// The addresses, in the order in which actions number them.
+    /// Returns the addresses that node positions refer to.
     pub fn nodes(&self) -> &[String] {
         &self.nodes
     }
 
-    /// How often a write was sent again although an earlier attempt may have taken effect. The store must not execute it twice.
+    /// Returns how often a write was retried after an indefinite error. These retries exercise the store's
+    /// deduplication.
     pub fn retried_writes(&self) -> u64 {
         self.retried_writes
     }
 
-    /// Begins an operation, which ends by `deadline_ms`. One that is still running is given up without a completion: its
-    /// caller has lost interest. Its sequence number is not used again.
+    /// Starts an operation that completes by `deadline_ms`. A running operation is cancelled without a completion, and
+    /// its sequence number is not reused.
     pub fn begin(&mut self, now_ms: u64, request: Request, deadline_ms: u64, actions: &mut Vec<Action>) {
         if let Some(Running { phase: Phase::Sent { node, .. }, .. }) = self.running.take() {
             actions.push(Action::Abandon { node });
@@ -168,7 +166,7 @@ impl ClientLogic {
         self.handle(now_ms, Event::Tick, actions);
     }
 
-    /// When to give a tick at the latest.
+    /// Returns the time of the next required tick, if an operation is running.
     pub fn wake_at_ms(&self) -> Option<u64> {
         self.running.as_ref().map(|running| match running.phase {
             Phase::Sent { deadline_ms, .. } => deadline_ms,
@@ -176,7 +174,7 @@ impl ClientLogic {
         })
     }
 
-    /// Takes an event.
+    /// Handles an event and appends the resulting actions.
     pub fn handle(&mut self, now_ms: u64, event: Event, actions: &mut Vec<Action>) {
         let Some(mut running) = self.running.take() else { return };
         let done = match event {
@@ -185,7 +183,7 @@ impl ClientLogic {
                 Phase::Sent { request: expected, node, .. } if expected == request => {
                     self.answer(now_ms, &mut running, node, reply, actions)
                 }
-                // Late: the answer to an attempt that was given up.
+                // A late reply to an abandoned attempt.
                 Phase::Sent { .. } | Phase::Waiting { .. } => None,
             },
         };
@@ -246,14 +244,14 @@ impl ClientLogic {
         actions: &mut Vec<Action>,
     ) -> Option<Result<Success, ClientError>> {
         match reply {
-            Reply::Ok(success) if success.fits(&running.request) => {
+            Reply::Ok(success) if success.matches(&running.request) => {
                 self.established |= success.proves_session();
                 Some(Ok(success))
             }
             Reply::Ok(success) => {
                 actions.push(Action::Abandon { node });
-                let detail = format!("the reply makes no sense: {success:?}");
-                self.failed(now_ms, running, node, AttemptError::ForeignReply, detail)
+                let detail = format!("the reply does not match the request: {success:?}");
+                self.failed(now_ms, running, node, AttemptError::MismatchedReply, detail)
             }
             Reply::NotLeader { address, .. } => self.redirected(now_ms, running, node, address, actions),
             Reply::Failed { error, detail } => {
@@ -265,7 +263,7 @@ impl ClientLogic {
         }
     }
 
-    /// The position of the node at `address`, which is taken into the list if it is new: the cluster may have grown.
+    /// Returns the position of `address`, adding it if it is new: the cluster may have grown.
     fn position_of(&mut self, address: &str) -> Option<usize> {
         let known = self.nodes.iter().position(|known| known == address);
         known.or_else(|| {
@@ -302,7 +300,7 @@ impl ClientLogic {
         None
     }
 
-    /// An attempt has failed: end the operation or plan another attempt.
+    /// Handles a failed attempt by failing the operation or scheduling a retry.
     fn failed(
         &mut self,
         now_ms: u64,
@@ -316,7 +314,7 @@ impl ClientLogic {
         if matches!(error, AttemptError::SessionExpired | AttemptError::SequencePassed) {
             self.renew_session();
         }
-        if is_final(error) || !running.can_be_repeated() || now_ms >= running.deadline_ms {
+        if is_final(error) || !running.is_retryable() || now_ms >= running.deadline_ms {
             return Some(Err(failure(running)));
         }
         if !stays_with_node(error) {
@@ -332,7 +330,7 @@ impl ClientLogic {
         if is_read { &mut self.read_node } else { &mut self.write_node }
     }
 
-    /// The old session is of no use any more. The new id is a hash of the old one: as unique as that was.
+    /// Starts a new session. Its id is a hash of the old one, and so just as unique.
     fn renew_session(&mut self) {
         self.session = SessionId(xxhash_rust::xxh3::xxh3_128(&self.session.0.to_le_bytes()));
         self.established = false;
@@ -341,12 +339,12 @@ impl ClientLogic {
 
 fn failure(running: &Running) -> ClientError {
     let (error, detail) = running.last.clone();
-    // A read that failed changed nothing, whatever happened to it.
+    // A read changes nothing, so its failure is always definite.
     let definite = running.is_read() || (!running.in_doubt && error.is_definite());
     ClientError { definite, error, detail, attempts: running.attempts }
 }
 
-/// Another attempt would end alike.
+/// Returns whether a retry would fail in the same way.
 fn is_final(error: AttemptError) -> bool {
     matches!(
         error,
@@ -358,7 +356,7 @@ fn is_final(error: AttemptError) -> bool {
     )
 }
 
-/// The node is all right; only this attempt was not.
+/// Returns whether to retry on the same node.
 fn stays_with_node(error: AttemptError) -> bool {
     matches!(
         error,
@@ -371,14 +369,14 @@ fn stays_with_node(error: AttemptError) -> bool {
     )
 }
 
-/// What came over this connection, or did not, is not a ground to trust it further.
+/// Returns whether the connection should be dropped after this error.
 fn loses_connection(error: AttemptError) -> bool {
     matches!(
         error,
         AttemptError::CannotConnect
             | AttemptError::ConnectionLost
             | AttemptError::Timeout
-            | AttemptError::ForeignReply
+            | AttemptError::MismatchedReply
             | AttemptError::Status
     )
 }

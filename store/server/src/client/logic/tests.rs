@@ -1,4 +1,4 @@
-//! Tests of the client's decisions, with a clock that is a number.
+//! Tests of the client logic, on a simulated clock.
 
 use labrys_raft::{Change, LogIndex, NodeId};
 use proptest::prelude::*;
@@ -51,7 +51,7 @@ impl Driver {
         self.next_attempt()
     }
 
-    /// The next attempt, after however many pauses.
+    /// Advances the clock until the next attempt, and returns it.
     fn next_attempt(&mut self) -> Attempt {
         loop {
             for action in std::mem::take(&mut self.actions) {
@@ -117,7 +117,7 @@ fn an_operation_starts_with_the_preferred_node_and_ends_with_its_answer() {
 }
 
 #[test]
-fn a_hint_is_followed_at_once_and_remembered_for_that_kind_of_operation_only() {
+fn leader_hint_is_followed_immediately_and_only_affects_that_kind_of_operation() {
     let mut driver = Driver::new();
     let attempt = driver.begin(put());
     driver.answer(&attempt, Reply::NotLeader { leader: None, address: Some("c:1".to_owned()) });
@@ -130,7 +130,7 @@ fn a_hint_is_followed_at_once_and_remembered_for_that_kind_of_operation_only() {
 }
 
 #[test]
-fn each_operation_begins_at_the_preferred_node_if_it_is_to() {
+fn begins_at_preferred_restarts_each_operation_at_the_preferred_node() {
     let mut driver = Driver::new();
     driver.logic.options.begins_at_preferred = true;
     for index in 1..4 {
@@ -145,7 +145,7 @@ fn each_operation_begins_at_the_preferred_node_if_it_is_to() {
 }
 
 #[test]
-fn a_leader_that_the_client_did_not_know_is_asked_and_remembered() {
+fn hint_to_an_unknown_leader_adds_that_node() {
     let mut driver = Driver::new();
     let attempt = driver.begin(put());
     driver.answer(&attempt, Reply::NotLeader { leader: None, address: Some("new:1".to_owned()) });
@@ -155,7 +155,7 @@ fn a_leader_that_the_client_did_not_know_is_asked_and_remembered() {
 }
 
 #[test]
-fn nodes_that_name_each_other_do_not_cause_a_storm() {
+fn redirection_loop_backs_off() {
     let mut driver = Driver::new();
     let mut attempt = driver.begin(put());
     for _ in 0..40 {
@@ -167,7 +167,7 @@ fn nodes_that_name_each_other_do_not_cause_a_storm() {
 }
 
 #[test]
-fn every_attempt_of_a_write_has_the_same_place_in_the_session_and_a_new_request_id() {
+fn retries_of_a_write_keep_the_sequence_number_and_change_the_request_id() {
     let mut driver = Driver::new();
     let first = driver.begin(put());
     driver.fail(&first, AttemptError::ConnectionLost);
@@ -204,7 +204,7 @@ fn a_late_reply_is_never_taken_for_the_answer_to_another_attempt() {
 }
 
 #[test]
-fn a_reply_of_another_kind_is_no_answer() {
+fn mismatched_reply_does_not_complete_the_operation() {
     let mut driver = Driver::new();
     let first = driver.begin(get());
     driver.answer(&first, Reply::Ok(put_at(1)));
@@ -213,7 +213,7 @@ fn a_reply_of_another_kind_is_no_answer() {
 }
 
 #[test]
-fn each_error_alone_makes_a_write_as_definite_as_the_table_says_and_a_read_always() {
+fn write_failures_follow_the_error_table_and_read_failures_are_definite() {
     for error in AttemptError::ALL {
         let mut driver = Driver::new();
         let attempt = driver.begin(put());
@@ -241,7 +241,7 @@ fn a_definite_refusal_after_an_indefinite_attempt_leaves_the_operation_indefinit
 }
 
 #[test]
-fn a_change_of_the_members_is_sent_again_only_while_it_has_not_happened_for_certain() {
+fn membership_change_is_retried_only_after_definite_errors() {
     let mut driver = Driver::new();
     let first = driver.begin(Request::Change(Change::Promote { id: NodeId(4) }));
     driver.fail(&first, AttemptError::NotYet);
@@ -284,7 +284,7 @@ fn a_deadline_that_has_passed_sends_nothing() {
 }
 
 #[test]
-fn a_forgotten_session_is_replaced_for_the_operations_that_follow() {
+fn expired_session_is_replaced_for_later_operations() {
     let mut driver = Driver::new();
     let attempt = driver.begin(put());
     driver.fail(&attempt, AttemptError::SessionExpired);
@@ -297,7 +297,7 @@ fn a_forgotten_session_is_replaced_for_the_operations_that_follow() {
 }
 
 #[test]
-fn an_operation_whose_caller_has_gone_leaves_its_number_and_its_connection_behind() {
+fn cancelled_operation_abandons_its_connection_and_sequence_number() {
     let mut driver = Driver::new();
     let first = placement(&driver.begin(put()));
     driver.logic.begin(0, put(), 5000, &mut driver.actions);
@@ -307,8 +307,8 @@ fn an_operation_whose_caller_has_gone_leaves_its_number_and_its_connection_behin
 }
 
 proptest! {
-    /// Whatever the nodes answer and whenever, an operation has exactly one completion, by its deadline and one pause; it is
-    /// definite only if every attempt was; and no request id is used twice.
+    /// For any replies and delays, an operation completes exactly once, within its deadline plus one backoff. It fails
+    /// definitely only if every attempt did, and request ids are never reused.
     #[test]
     fn every_operation_ends_once_and_in_time(answers in prop::collection::vec((0..26usize, 0..1500u64), 1..40)) {
         let mut driver = Driver::new();

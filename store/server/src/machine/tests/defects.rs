@@ -1,4 +1,4 @@
-//! Each defect of the state machine: without it the property holds, with it it does not.
+//! Each state machine defect breaks a property that holds without it.
 
 use super::*;
 
@@ -7,8 +7,8 @@ fn without_and_with<T>(defect: Defect, scenario: impl Fn(Defects) -> T) -> [T; 2
     [scenario(Defects::NONE), scenario(Defects::NONE.with(defect))]
 }
 
-/// Two replicas whose own clocks differ by `apart_ms` and of which the first has proposed everything: whether their digests
-/// agree after `commands`.
+/// Returns whether two replicas have equal digests after `commands`. Their clocks differ by `apart_ms`, and the first
+/// proposed every entry.
 fn replicas_agree(
     defects: Defects,
     apart_ms: u64,
@@ -17,7 +17,7 @@ fn replicas_agree(
 ) -> bool {
     let digest = |clock_ms, proposed_here| {
         let mut driver = Driver::with(options, defects);
-        driver.machine.set_surroundings(Surroundings { clock_ms, proposed_here });
+        driver.machine.set_local_context(LocalContext { clock_ms, proposed_here });
         commands(&mut driver);
         driver.machine.digest(driver.machine.applied())
     };
@@ -53,11 +53,11 @@ fn dedup_expiry_clock_makes_replicas_forget_sessions_at_different_times() {
     assert_eq!(agree, [true, false]);
 }
 
-/// The other replica's clock goes on, the log's time does not.
+/// Advances the second replica's clock, but not the log time.
 fn let_own_clocks_drift(driver: &mut Driver) {
-    let proposed_here = driver.machine.setting.surroundings.proposed_here;
+    let proposed_here = driver.machine.setting.context.proposed_here;
     let clock_ms = if proposed_here { 0 } else { 100 };
-    driver.machine.set_surroundings(Surroundings { clock_ms, proposed_here });
+    driver.machine.set_local_context(LocalContext { clock_ms, proposed_here });
 }
 
 #[test]

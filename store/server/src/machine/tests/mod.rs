@@ -34,7 +34,7 @@ fn options() -> MachineOptions {
     MachineOptions { sessions, kept_digests: 4, ..MachineOptions::default() }
 }
 
-/// A machine, and the number of the session that [`Driver::done`] writes in.
+/// A state machine under test, with the log time and the last sequence number of session 0.
 struct Driver {
     machine: Machine,
     time_ms: u64,
@@ -57,7 +57,7 @@ impl Driver {
         self.body(Body::Client(Command { placement, operation })).unwrap()
     }
 
-    /// What a new operation of session 0 comes to.
+    /// Executes a new operation in session 0 and returns its result.
     fn done(&mut self, operation: Operation) -> Done {
         self.sequence += 1;
         match self.run(0, self.sequence, false, operation) {
@@ -70,7 +70,7 @@ impl Driver {
         self.done(Operation::Transaction(Transaction { conditions, then, otherwise }))
     }
 
-    /// Time passes, and the leader says so.
+    /// Advances the log time with a tick.
     fn pass(&mut self, duration_ms: u64) {
         self.time_ms += duration_ms;
         self.body(Body::Tick { revoked: Vec::new() });
@@ -117,7 +117,7 @@ fn done_at(index: u64, revision: u64, done: Done) -> Outcome {
 }
 
 #[test]
-fn put_compare_and_set_and_delete_do_what_they_say() {
+fn put_compare_and_set_and_delete() {
     let mut driver = Driver::new(8, Defects::NONE);
     assert_eq!(driver.run(1, 1, false, put("x", "0")), done_at(1, 1, step(StepResult::Put)));
     assert_eq!(driver.run(1, 2, true, cas("x", Some("0"), "1")), done_at(2, 2, step(StepResult::Swapped)));
@@ -145,7 +145,7 @@ fn a_retry_gets_the_first_answer_and_changes_nothing() {
 }
 
 #[test]
-fn without_deduplication_a_retry_is_carried_out_again() {
+fn without_deduplication_a_retry_is_executed_again() {
     let mut driver = Driver::new(8, Defects::NONE.with(Defect::NoRequestDeduplication));
     driver.run(9, 1, false, put("x", "0"));
     driver.run(1, 1, false, cas("x", Some("0"), "1"));
@@ -164,7 +164,7 @@ fn a_late_duplicate_of_an_earlier_operation_is_refused() {
 }
 
 #[test]
-fn bytes_that_are_no_command_change_nothing() {
+fn undecodable_command_changes_nothing() {
     let mut driver = Driver::new(2, Defects::NONE);
     assert_eq!(driver.entry(Payload::Command(Bytes::from_static(b"\xff\xff"))), Some(Outcome::Malformed));
     assert_eq!(driver.entry(Payload::Noop), None);

@@ -1,4 +1,4 @@
-//! Random commands against the reference. `LABRYS_STORE_CASES` runs more of them.
+//! Compares random commands against the reference model. `LABRYS_STORE_CASES` sets the number of cases.
 
 use super::reference::Reference;
 use super::*;
@@ -6,7 +6,7 @@ use super::*;
 #[derive(Clone, Debug)]
 pub(super) enum Event {
     Operation(Operation),
-    /// The operation before once more, in the same place of the session.
+    /// Repeats the previous sequence number.
     Retry,
     Pass(u64),
 }
@@ -115,7 +115,7 @@ pub(super) fn events() -> impl Strategy<Value = Vec<Event>> {
 }
 
 impl Driver {
-    /// Carries an event out; gives what a client would be told.
+    /// Applies an event and returns the client's outcome, if any.
     pub(super) fn event(&mut self, event: Event) -> Option<Outcome> {
         match event {
             Event::Operation(operation) => {
@@ -132,7 +132,7 @@ impl Driver {
     }
 }
 
-/// Any conflict is right that is one: a key that the commit wrote or read, changed when it says, after the snapshot.
+/// Compares results. Any real conflict is accepted, not only the earliest.
 fn is_same(found: &Done, expected: &Done, reference: &Reference) -> bool {
     match (found, expected) {
         (Done::Conflict { key, revision }, Done::Conflict { revision: earliest, .. }) => {
@@ -165,7 +165,7 @@ fn check_reads(driver: &Driver, reference: &Reference, revision: Revision, range
 
 type Changes = Vec<(Bytes, Option<Record>)>;
 
-/// A watch that asks now and then, for so many revisions and bytes at a time, and resumes wherever it got to.
+/// A watch that polls for bounded batches and resumes after the last one.
 struct Watcher {
     range: RangeQuery,
     next: Revision,
@@ -186,9 +186,13 @@ impl Watcher {
                 self.next = batch.through.next();
             }
             Err(first) => {
-                assert_eq!(first.0, reference.compacted() + 1, "what is there is named");
-                assert!(self.next < first, "nothing that is there is refused");
-                // What is missed is known to be missed; it is taken from the reference here, to compare the rest.
+                assert_eq!(
+                    first.0,
+                    reference.compacted() + 1,
+                    "the error names the oldest available revision"
+                );
+                assert!(self.next < first, "available revisions are not refused");
+                // The gap was reported, so fill it from the reference to compare the rest.
                 for revision in self.next.0..first.0 {
                     self.expect(reference, revision);
                 }
@@ -213,9 +217,9 @@ pub(crate) fn cases() -> u32 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases()))]
 
-    /// Outcomes, reads at every revision, ranges, and what a watch sees that resumes at random points, are the reference's.
+    /// Outcomes, reads at every revision, ranges, and a watch that resumes at random points all match the reference.
     #[test]
-    fn the_machine_does_what_the_reference_does(
+    fn machine_matches_the_reference_model(
         events in prop::collection::vec((event(), 0..25u64, query(), 0..3usize, 1..300usize), 0..60),
         watched in query(),
     ) {

@@ -1,5 +1,5 @@
-//! What the state machine should do, as simply as it can be said: a list of all states that the keys were ever in, each a whole
-//! map. Written from the documentation of the commands, not from their code.
+//! A naive reference model that keeps a full copy of the keys for every revision. It is written from the commands'
+//! documentation, not from their code.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ struct ReferenceLease {
 }
 
 pub(super) struct Reference {
-    /// The position is the revision.
+    /// Indexed by revision.
     states: Vec<Map>,
     compacted: u64,
     time_ms: u64,
@@ -70,7 +70,7 @@ impl Reference {
         Ok(range(self.readable(revision)?, query))
     }
 
-    /// What a revision changed: by comparing the state with the one before.
+    /// Computes a revision's changes by diffing it with the previous one.
     pub(super) fn changed(&self, revision: u64) -> Vec<(Bytes, Option<Record>)> {
         let at = usize::try_from(revision).unwrap();
         let (before, after) = (&self.states[at - 1], &self.states[at]);
@@ -81,7 +81,7 @@ impl Reference {
             .collect()
     }
 
-    /// Time passes; what has expired ends, in the order of its expiry.
+    /// Advances the time, and ends the expired leases in order.
     pub(super) fn advance(&mut self, time_ms: u64) {
         self.time_ms = self.time_ms.max(time_ms);
         let now_ms = self.time_ms;
@@ -165,7 +165,7 @@ impl Reference {
         }
     }
 
-    /// All of them on a copy of the state, which becomes the next one.
+    /// Runs the steps on a copy of the state, which becomes the next revision.
     fn steps(&mut self, steps: Vec<Step>) -> Result<Vec<StepResult>, (u32, StepProblem)> {
         let mut map = self.now().clone();
         let mut results = Vec::new();
@@ -176,7 +176,7 @@ impl Reference {
         Ok(results)
     }
 
-    /// A new state, unless nothing was touched. `set` marks what it touches with the new revision.
+    /// Adds a revision unless `map` is unchanged. Every `set` changes it, by recording the new revision.
     fn push(&mut self, map: Map) {
         if map != *self.now() {
             self.states.push(map);
@@ -273,7 +273,7 @@ impl Reference {
         }
     }
 
-    /// The conflict that is named is checked by what it claims, not by which of several it is.
+    /// Reports the earliest conflict; the machine may report a different one.
     fn commit(&mut self, commit: &Commit) -> Done {
         if let Err(problem) = self.readable(commit.snapshot) {
             return Done::Revision(problem);

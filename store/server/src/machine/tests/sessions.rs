@@ -1,4 +1,4 @@
-//! Sessions: what is remembered, what is forgotten, and that no write is carried out twice.
+//! Session eviction and exactly-once execution.
 
 use super::properties::cases;
 use super::*;
@@ -14,7 +14,7 @@ fn is_done(outcome: &Outcome) -> bool {
 }
 
 #[test]
-fn a_new_session_takes_the_place_of_the_established_one_used_least_recently() {
+fn new_session_evicts_the_least_recently_used_established_one() {
     let mut driver = Driver::new(3, Defects::NONE);
     for session in 1..=3 {
         driver.run(session, 1, false, put("x", "1"));
@@ -23,7 +23,7 @@ fn a_new_session_takes_the_place_of_the_established_one_used_least_recently() {
         driver.run(session, 2, true, put("x", "2"));
     }
     driver.run(2, 2, true, put("x", "2")); // A retry counts as a use.
-    assert!(is_done(&driver.run(4, 1, false, put("x", "3"))), "session 3 goes");
+    assert!(is_done(&driver.run(4, 1, false, put("x", "3"))), "session 3 is evicted");
     assert_eq!(driver.machine.state.sessions.len(), 3);
     assert_eq!(driver.run(3, 3, true, put("x", "again")), Outcome::SessionExpired);
     assert!(is_done(&driver.run(2, 3, true, put("x", "4"))));
@@ -31,7 +31,7 @@ fn a_new_session_takes_the_place_of_the_established_one_used_least_recently() {
 }
 
 #[test]
-fn a_new_session_is_refused_while_none_can_be_forgotten_and_its_write_is_not_carried_out() {
+fn new_session_is_refused_while_none_can_be_evicted() {
     let mut driver = with_sessions(|limits| (limits.count, limits.first_write_ms) = (2, 100));
     driver.run(1, 1, false, put("x", "1"));
     driver.time_ms = 50;
@@ -46,7 +46,7 @@ fn a_new_session_is_refused_while_none_can_be_forgotten_and_its_write_is_not_car
 }
 
 #[test]
-fn a_session_is_forgotten_when_log_time_says_so_and_not_before() {
+fn session_expires_by_log_time() {
     let mut driver = with_sessions(|limits| limits.ttl_ms = 100);
     driver.run(1, 1, false, put("x", "1"));
     driver.time_ms = 99;
@@ -59,7 +59,7 @@ fn a_session_is_forgotten_when_log_time_says_so_and_not_before() {
 }
 
 #[test]
-fn a_short_time_to_live_does_not_end_a_session_whose_first_write_may_be_repeated() {
+fn short_ttl_does_not_evict_a_session_whose_first_write_may_be_retried() {
     let mut driver = with_sessions(|limits| (limits.ttl_ms, limits.first_write_ms) = (10, 100));
     let first = driver.run(1, 1, false, put("x", "1"));
     driver.run(2, 1, false, put("x", "2"));
@@ -70,8 +70,8 @@ fn a_short_time_to_live_does_not_end_a_session_whose_first_write_may_be_repeated
     assert_eq!(driver.value("x"), Some(&b"3"[..]));
 }
 
-/// A client that does as it should: it numbers its writes, may repeat the one that it is at, and says that its session is known
-/// once it has been told so.
+/// An action of a correct client, which numbers its writes, may retry the current one, and marks its session as
+/// established after a reply.
 #[derive(Clone, Debug)]
 enum Move {
     /// Begins its next write.
@@ -90,16 +90,16 @@ fn moves() -> impl Strategy<Value = Vec<(usize, Move, bool, u64)>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases()))]
 
-    /// However few sessions are remembered, no write is carried out twice, none that was answered `done` is missing, and
-    /// none that was refused is there: as long as the attempts of a first write are nearer to each other than the bound says.
+    /// However small the session table, acknowledged writes are executed exactly once and refused ones never, provided
+    /// that the attempts of a first write stay within `first_write_ms`.
     #[test]
-    fn no_write_is_carried_out_twice_and_none_that_was_refused_at_all(
+    fn writes_are_executed_at_most_once_and_refused_ones_never(
         moves in moves(),
         count in 1..4usize,
     ) {
         let mut driver =
             with_sessions(|limits| *limits = SessionLimits { count, ttl_ms: 60, first_write_ms: 40 });
-        // Session, sequence, established, when the write was sent first, whether it was seen to be done.
+        // Session, sequence, established, time of the first attempt, and whether the write was executed.
         let mut clients: Vec<(u128, u64, bool, u64, bool)> = (0..5).map(|id| (id, 0, false, 0, false)).collect();
         let (mut next_session, mut expected) = (5, 0_i64);
         for (client, action, hears, passed_ms) in moves {

@@ -1,4 +1,4 @@
-//! Bytes: of the history, of one transaction.
+//! Size limits of the history and of transactions.
 
 use super::properties::events;
 use super::*;
@@ -10,8 +10,8 @@ fn with(change: impl FnOnce(&mut MachineOptions)) -> Driver {
 }
 
 impl Driver {
-    /// The bytes of the history as they are counted one by one.
-    fn counted_anew(&self) -> u64 {
+    /// Recomputes the history's size by restoring a snapshot.
+    fn recounted_history_bytes(&self) -> u64 {
         let mut bytes = Vec::new();
         self.machine.snapshot().write_to(&mut bytes).unwrap();
         let applied = self.machine.applied();
@@ -37,7 +37,7 @@ fn a_history_of_large_values_is_compacted_by_its_bytes() {
 }
 
 #[test]
-fn a_transaction_of_small_appends_to_large_values_is_stopped_where_a_revision_is_full() {
+fn small_appends_to_large_values_hit_the_write_limit() {
     let mut driver = with(|options| options.max_transaction_bytes = 10_000);
     for key in ["a", "b", "c"] {
         driver.done(put(key, &"v".repeat(4_000)));
@@ -50,13 +50,13 @@ fn a_transaction_of_small_appends_to_large_values_is_stopped_where_a_revision_is
     assert_eq!(
         driver.append_to(&["a", "a", "a"]),
         Done::Aborted { held: true, step: 2, problem: StepProblem::WritesTooLarge },
-        "what takes the place of an own write was copied, too"
+        "overwritten values count too"
     );
     assert!(matches!(driver.append_to(&["a", "b"]), Done::Transaction { held: true, .. }));
 }
 
 #[test]
-fn the_end_of_a_lease_is_cut_into_revisions_that_are_not_too_large() {
+fn lease_expiry_is_split_into_bounded_revisions() {
     let mut driver = with(|options| options.max_transaction_bytes = 10_000);
     let lease = driver.lease(1_000);
     for number in 0..20 {
@@ -73,7 +73,7 @@ fn the_end_of_a_lease_is_cut_into_revisions_that_are_not_too_large() {
 }
 
 #[test]
-fn ranges_of_a_transaction_stop_where_its_result_is_full() {
+fn ranges_in_a_transaction_stop_at_the_result_limit() {
     let mut driver = with(|options| options.max_transaction_bytes = 1_000);
     for number in 0..50 {
         driver.done(put(&format!("{number:02}"), "v"));
@@ -90,13 +90,13 @@ fn ranges_of_a_transaction_stop_where_its_result_is_full() {
 }
 
 proptest! {
-    /// However the state came about, and however little of its history is kept: its bytes are those of what is in it.
+    /// The incrementally tracked size equals the recomputed one, for any events and limit.
     #[test]
-    fn the_bytes_are_those_of_what_is_there(events in events(), max_history_bytes in 0..3_000u64) {
+    fn tracked_history_size_matches_a_recount(events in events(), max_history_bytes in 0..3_000u64) {
         let mut driver = with(|options| options.max_history_bytes = max_history_bytes);
         for event in events {
             driver.event(event);
-            prop_assert_eq!(driver.machine.state.keys.history_bytes(), driver.counted_anew());
+            prop_assert_eq!(driver.machine.state.keys.history_bytes(), driver.recounted_history_bytes());
             prop_assert!(driver.machine.state.keys.history_bytes() <= max_history_bytes);
         }
     }

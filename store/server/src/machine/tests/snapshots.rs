@@ -1,4 +1,4 @@
-//! Snapshots: written, read, and refused.
+//! Snapshot round trips and invalid snapshots.
 
 use super::properties::events;
 use super::*;
@@ -14,7 +14,7 @@ fn restored(bytes: &[u8], applied: LogIndex) -> std::io::Result<Machine> {
 }
 
 #[test]
-fn a_restored_machine_answers_retries_and_goes_on_with_the_same_digests() {
+fn restored_machine_deduplicates_retries_and_continues_with_the_same_digests() {
     let mut original = Driver::new(8, Defects::NONE);
     original.run(1, 1, false, put("x", "0"));
     original.entry(Payload::Noop);
@@ -53,7 +53,7 @@ fn with_dedup_lost_in_snapshot_a_retry_is_applied_again() {
 }
 
 #[test]
-fn a_snapshot_that_is_cut_short_or_changed_in_its_frame_is_refused() {
+fn truncated_or_misframed_snapshot_is_refused() {
     let mut driver = Driver::new(8, Defects::NONE);
     driver.run(1, 1, false, put("x", "0"));
     let bytes = written(&driver.machine);
@@ -61,17 +61,17 @@ fn a_snapshot_that_is_cut_short_or_changed_in_its_frame_is_refused() {
         assert!(restored(&bytes[..length], LogIndex(1)).is_err(), "{length} of {} bytes", bytes.len());
     }
     let longer = [&bytes[..], &[0]].concat();
-    assert!(restored(&longer, LogIndex(1)).unwrap_err().to_string().contains("more than an end"));
+    assert!(restored(&longer, LogIndex(1)).unwrap_err().to_string().contains("trailing data"));
     let huge = [0xff; 8];
     assert!(restored(&huge, LogIndex(1)).unwrap_err().to_string().contains("claims to have"));
     assert!(restored(&bytes, LogIndex(1)).is_ok());
 }
 
 proptest! {
-    /// Whatever was applied before the snapshot and after it, the restored machine cannot be told from the original: the same
-    /// state, the same outcomes, the same digests, the same bytes.
+    /// For any events before and after the snapshot, the restored machine has the same state, outcomes, digests and
+    /// snapshot bytes as the original.
     #[test]
-    fn a_restored_machine_cannot_be_told_from_the_original(before in events(), after in events()) {
+    fn restored_machine_is_indistinguishable_from_the_original(before in events(), after in events()) {
         let mut original = Driver::new(8, Defects::NONE);
         for event in before {
             original.event(event);
@@ -93,6 +93,6 @@ proptest! {
         prop_assert_eq!(written(&copy.machine), written(&original.machine));
         let mut again = Vec::new();
         frozen.write_to(&mut again).unwrap();
-        prop_assert_eq!(again, bytes, "what was frozen stays as it was");
+        prop_assert_eq!(again, bytes, "the snapshot is immutable");
     }
 }

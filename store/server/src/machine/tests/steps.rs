@@ -1,4 +1,4 @@
-//! Examples of what commands do, and what `properties` does not get to. All steps, conditions and conflicts are compared there.
+//! Example tests, and cases that `properties` does not reach. It covers all steps, conditions and conflicts.
 
 use super::*;
 
@@ -51,7 +51,7 @@ fn every_revision_can_be_read_until_it_is_compacted() {
     let compact = |revision| Operation::Compact { revision: Revision(revision) };
     assert_eq!(driver.done(compact(6)), Done::Revision(RevisionProblem::Future { current: Revision(5) }));
     assert_eq!(driver.done(compact(4)), Done::Compacted { first: Revision(4) });
-    assert_eq!(driver.done(compact(2)), Done::Compacted { first: Revision(4) }, "what is gone stays gone");
+    assert_eq!(driver.done(compact(2)), Done::Compacted { first: Revision(4) }, "the mark never moves back");
     let gone = Err(RevisionProblem::Compacted { first: Revision(4) });
     assert_eq!(history(&driver)[2..], [gone.clone(), gone.clone(), Ok(None), some("3")]);
     assert_eq!(driver.at(4, "a"), some("2"));
@@ -62,7 +62,7 @@ fn every_revision_can_be_read_until_it_is_compacted() {
 }
 
 #[test]
-fn old_revisions_are_compacted_without_being_asked() {
+fn old_revisions_are_compacted_automatically() {
     let mut driver = Driver::with(MachineOptions { retained_revisions: 10, ..options() }, Defects::NONE);
     for number in 0..1000 {
         driver.done(put("x", &number.to_string()));
@@ -73,7 +73,7 @@ fn old_revisions_are_compacted_without_being_asked() {
 }
 
 #[test]
-fn a_transaction_does_one_list_or_the_other_and_its_steps_see_each_other() {
+fn transaction_runs_one_branch_and_its_steps_see_each_other() {
     let mut driver = Driver::new(8, Defects::NONE);
     driver.done(put("x", "1"));
     let conditions = vec![compare("x", Relation::Equal, Operand::Value(bytes("1")))];
@@ -91,11 +91,11 @@ fn a_transaction_does_one_list_or_the_other_and_its_steps_see_each_other() {
     let done = driver.transact(conditions, then, vec![get("x")]);
     let Done::Transaction { held: false, results } = done else { panic!("{done:?}") };
     assert_eq!(values(&results), [Some(bytes("2!"))]);
-    assert_eq!(driver.machine.revision(), Revision(2), "one that only reads is none");
+    assert_eq!(driver.machine.revision(), Revision(2), "a read-only transaction adds no revision");
 }
 
 #[test]
-fn what_a_transaction_and_a_range_may_read_is_limited() {
+fn transaction_and_range_results_are_size_limited() {
     let options = MachineOptions { max_transaction_bytes: 1000, ..options() };
     let mut driver = Driver::with(options, Defects::NONE);
     for key in ["a", "b", "c"] {
@@ -113,7 +113,7 @@ fn put_with(key: &str, lease: LeaseId) -> Operation {
 }
 
 #[test]
-fn a_lease_ends_with_its_keys_when_log_time_says_so() {
+fn lease_expires_by_log_time_and_deletes_its_keys() {
     let mut driver = Driver::new(8, Defects::NONE);
     let lease = driver.lease(100);
     driver.done(put_with("kept", lease));
@@ -140,7 +140,7 @@ fn a_lease_ends_with_its_keys_when_log_time_says_so() {
 }
 
 #[test]
-fn log_time_never_runs_back() {
+fn log_time_is_monotonic() {
     let mut driver = Driver::new(8, Defects::NONE);
     driver.time_ms = 1000;
     let lease = driver.lease(100);
@@ -154,16 +154,16 @@ fn log_time_never_runs_back() {
 }
 
 #[test]
-fn there_are_only_so_many_leases() {
+fn number_of_leases_is_limited() {
     let mut driver = Driver::with(MachineOptions { max_leases: 1, ..options() }, Defects::NONE);
     let lease = driver.lease(100);
     assert_eq!(driver.done(Operation::GrantLease { ttl_ms: 1 }), Done::TooManyLeases);
     driver.done(Operation::RevokeLease { lease });
-    assert_eq!(driver.lease(100), LeaseId(2), "no lease is ever named again");
+    assert_eq!(driver.lease(100), LeaseId(2), "lease ids are never reused");
 }
 
 #[test]
-fn a_lock_is_one_lease_s_at_a_time_and_each_acquisition_has_a_larger_token() {
+fn lock_is_exclusive_and_tokens_increase() {
     let mut driver = Driver::new(8, Defects::NONE);
     let (first, second) = (driver.lease(100), driver.lease(1000));
     let acquire = |lease| Operation::AcquireLock { name: bytes("l"), lease };

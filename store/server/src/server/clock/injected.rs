@@ -1,19 +1,19 @@
-//! A clock that somebody else makes run wrong, for testing testers: faster, slower, standing still, or leaping ahead.
+//! Clock fault injection: makes the node's clock run fast or slow, freeze, or jump ahead.
 //!
-//! Commands come in a file, `--clock-file`, which whoever injects faults replaces as a whole (write another one, rename it), and
-//! which the node looks at when it reads its clock, at most every [`CHECK_EVERY`]. Each command has a serial number; the node
-//! answers a new one by replacing `<file>.reading` with what its clock read at that moment ([`Reading`]): before the command and
-//! after it, beside the machine's. So the injector sees, from the very clock that the node's promises hang on, that the clock has
-//! gone wrong and that it is right again.
+//! The injector atomically replaces the file named by `--clock-file` with a [`ClockCommand`]. The node polls it when it
+//! reads its clock, at most every [`CHECK_EVERY`], and acknowledges each new command by replacing `<file>.reading` with
+//! a [`Reading`]. That shows the injector, on the very clock that leases depend on, that the fault took effect and
+//! later healed.
 //!
-//! Why a file: a call on the node's port could be made by every client, would be in the way of the node's own work, and could not be
-//! made while the node is cut off from the injector or before it serves; a signal carries no number. A file is written by who may
-//! write the node's directory, who could do worse; it says how the clock is to run to a process that is started later, too; and a
-//! node that lost its injector is repaired with an editor. Without the file the clock is right. The flag is refused unless the
-//! environment allows it, as defects are ([`CLOCK_FAULTS_VARIABLE`](crate::options::CLOCK_FAULTS_VARIABLE)).
+//! A file is used because an RPC would be open to every client, compete with the node's work, and fail during a
+//! partition or before startup, while a signal carries no data. Anyone who can write the file can already write the
+//! data directory. The file also applies to restarted processes, and can be edited by hand if the injector dies.
+//! Without the file, the clock is correct. The flag requires
+//! [`CLOCK_FAULTS_VARIABLE`](crate::options::CLOCK_FAULTS_VARIABLE).
 //!
-//! Invariants: the clock never runs back, whatever the commands say: what it has gained or lost stays, only its rate changes, and
-//! it jumps only ahead. A jump happens once in the life of a process: those that its first command has are of its predecessors.
+//! Invariants: the clock never runs backwards. Commands change its rate or jump it forward, and any accumulated offset
+//! remains. Each jump happens once per process, and the jumps in the command found at startup are skipped, because they
+//! belong to earlier processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -23,44 +23,44 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-/// No more often than this is the file looked at. In the machine's time.
+/// Minimum interval between polls of the file, in real time.
 pub const CHECK_EVERY: Duration = Duration::from_millis(2);
 
-/// A clock a hundred times too fast is the fastest one.
+/// The fastest rate: 100 times real time.
 const MAXIMUM_RATE_PERMILLE: u64 = 100_000;
 
-/// How a clock is to run.
+/// The contents of the clock file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClockCommand {
-    /// A new one for each command: it is answered once.
+    /// Identifies the command in its acknowledgement.
     pub serial: u64,
-    /// How many milliseconds the clock gains in a second of the machine's; 0: it stands still.
+    /// Clock milliseconds per real second; 0 freezes the clock.
     pub rate_permille: u64,
-    /// Jumps ahead, in milliseconds, by their numbers, each of which is obeyed once.
+    /// Forward jumps by id. Each id is applied once.
     pub jumps_ms: BTreeMap<u64, u64>,
 }
 
-/// What a clock read when it took a command. Times since the process began to count, in nanoseconds.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at it")]
+/// The acknowledgement of a [`ClockCommand`]. Times are measured from the start of the clock.
+#[allow(missing_docs, reason = "the other fields are self-explanatory")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
     pub serial: u64,
     pub rate_permille: u64,
     pub machine_ns: u64,
-    /// The node's, before the command.
+    /// The node's clock just before the command.
     pub before_ns: u64,
-    /// The node's at the same moment, after it: another one only if it jumped.
+    /// The node's clock just after the command; differs from `before_ns` only by a jump.
     pub after_ns: u64,
-    /// The process found this command when it began: its jumps are of its predecessors, and were not made.
+    /// Whether the command was found at startup, so that its jumps were skipped.
     #[serde(default)]
     pub is_first: bool,
 }
 
-/// How wrong a clock is. Pure.
+/// A linear mapping from real time to the faulty clock.
 #[derive(Debug)]
 struct Deviation {
-    /// What it read when the machine's read `since`.
+    /// The clock's reading at real time `since`.
     base: Duration,
     since: Duration,
     rate_permille: u64,
@@ -79,15 +79,14 @@ impl Deviation {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct InjectedClock {
     file: PathBuf,
     deviation: Deviation,
-    /// When the file was looked at last, and what was in it.
+    /// The time of the last poll.
     checked_at: Option<Duration>,
     content: Vec<u8>,
-    /// The numbers of the jumps that need not be made any more.
+    /// The ids of the jumps already applied or skipped.
     jumped: BTreeSet<u64>,
     has_begun: bool,
 }
@@ -105,7 +104,7 @@ impl InjectedClock {
         }
     }
 
-    /// What it reads when the machine's reads `machine`, after a look at the commands if it is time for one.
+    /// Returns the clock's reading at real time `machine`, after polling the file if that is due.
     pub fn reading_at(&mut self, machine: Duration) -> Duration {
         if self.checked_at.is_none_or(|checked_at| machine.saturating_sub(checked_at) >= CHECK_EVERY) {
             self.checked_at = Some(machine);
@@ -118,7 +117,7 @@ impl InjectedClock {
         let content = match std::fs::read(&self.file) {
             Ok(content) => content,
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            // As it was: a clock that is right now and then is a fault that nobody ordered.
+            // Keep the current command: resetting the clock on a read error would be an unplanned fault.
             Err(_) => return,
         };
         if content != self.content {
@@ -136,7 +135,7 @@ impl InjectedClock {
             Ok(command) => command,
             Err(error) => {
                 let file = self.file.display();
-                warn!(event = "clock_order", %file, %error, "a command that makes no sense: the clock runs as before");
+                warn!(event = "clock_order", %file, %error, "ignoring an invalid clock command");
                 return;
             }
         };
@@ -161,7 +160,7 @@ impl InjectedClock {
         };
         if let Err(error) = self.answer(&reading) {
             let file = self.file.display();
-            warn!(event = "clock_order", %file, %error, "what the clock reads cannot be written");
+            warn!(event = "clock_order", %file, %error, "cannot write the clock reading");
         }
     }
 
@@ -173,7 +172,7 @@ impl InjectedClock {
     }
 }
 
-/// Where the node answers the commands in `clock_file`: `<clock_file>.reading`.
+/// Returns the path of the acknowledgement file, `<clock_file>.reading`.
 pub fn reading_file(clock_file: &Path) -> PathBuf {
     let mut name = clock_file.as_os_str().to_owned();
     name.push(".reading");
@@ -190,17 +189,17 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    struct Bench {
+    struct Fixture {
         directory: tempfile::TempDir,
         clock: InjectedClock,
         serial: u64,
     }
 
-    impl Bench {
-        fn new() -> Bench {
+    impl Fixture {
+        fn new() -> Fixture {
             let directory = tempfile::tempdir().unwrap();
             let clock = InjectedClock::new(&directory.path().join("clock.json"));
-            Bench { directory, clock, serial: 0 }
+            Fixture { directory, clock, serial: 0 }
         }
 
         fn file(&self) -> PathBuf {
@@ -223,26 +222,26 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_right_without_commands_and_follows_them_from_then_on() {
-        let mut bench = Bench::new();
-        assert_eq!(bench.clock.reading_at(ms(10)), ms(10));
-        bench.command(500, &[]);
-        assert_eq!(bench.clock.reading_at(ms(20)), ms(20));
-        assert_eq!(bench.clock.reading_at(ms(120)), ms(70));
-        bench.command(0, &[]);
-        assert_eq!(bench.clock.reading_at(ms(220)), ms(120), "half as fast until the order was seen");
-        assert_eq!(bench.clock.reading_at(ms(900)), ms(120), "frozen");
-        std::fs::remove_file(bench.file()).unwrap();
-        assert_eq!(bench.clock.reading_at(ms(1_000)), ms(120));
-        assert_eq!(bench.clock.reading_at(ms(1_100)), ms(220), "right again, and what it lost stays lost");
+    fn clock_follows_commands_and_is_correct_without_them() {
+        let mut fixture = Fixture::new();
+        assert_eq!(fixture.clock.reading_at(ms(10)), ms(10));
+        fixture.command(500, &[]);
+        assert_eq!(fixture.clock.reading_at(ms(20)), ms(20));
+        assert_eq!(fixture.clock.reading_at(ms(120)), ms(70));
+        fixture.command(0, &[]);
+        assert_eq!(fixture.clock.reading_at(ms(220)), ms(120), "half as fast until the command was seen");
+        assert_eq!(fixture.clock.reading_at(ms(900)), ms(120), "frozen");
+        std::fs::remove_file(fixture.file()).unwrap();
+        assert_eq!(fixture.clock.reading_at(ms(1_000)), ms(120));
+        assert_eq!(fixture.clock.reading_at(ms(1_100)), ms(220), "right again, and what it lost stays lost");
     }
 
     #[test]
     fn a_command_is_answered_with_the_clock_readings_before_and_after_it() {
-        let mut bench = Bench::new();
-        let _ = bench.clock.reading_at(ms(1));
-        bench.command(2_000, &[(7, 30)]);
-        let _ = bench.clock.reading_at(ms(10));
+        let mut fixture = Fixture::new();
+        let _ = fixture.clock.reading_at(ms(1));
+        fixture.command(2_000, &[(7, 30)]);
+        let _ = fixture.clock.reading_at(ms(10));
         let expected = Reading {
             serial: 1,
             rate_permille: 2_000,
@@ -251,51 +250,51 @@ mod tests {
             after_ns: 40_000_000,
             is_first: false,
         };
-        assert_eq!(bench.reading(), expected);
-        bench.command(2_000, &[(7, 30)]);
-        let _ = bench.clock.reading_at(ms(20));
-        assert_eq!((bench.reading().before_ns, bench.reading().after_ns), (60_000_000, 60_000_000));
+        assert_eq!(fixture.reading(), expected);
+        fixture.command(2_000, &[(7, 30)]);
+        let _ = fixture.clock.reading_at(ms(20));
+        assert_eq!((fixture.reading().before_ns, fixture.reading().after_ns), (60_000_000, 60_000_000));
     }
 
     #[test]
     fn a_restarted_process_keeps_the_clock_rate_but_makes_no_jump_of_its_predecessor() {
-        let mut bench = Bench::new();
-        bench.command(500, &[(1, 5_000)]);
-        assert_eq!(bench.clock.reading_at(ms(0)), ms(0));
-        assert!(bench.reading().is_first);
-        assert_eq!(bench.clock.reading_at(ms(100)), ms(50));
-        bench.command(500, &[(1, 5_000), (2, 1_000)]);
-        assert_eq!(bench.clock.reading_at(ms(200)), ms(1_100));
+        let mut fixture = Fixture::new();
+        fixture.command(500, &[(1, 5_000)]);
+        assert_eq!(fixture.clock.reading_at(ms(0)), ms(0));
+        assert!(fixture.reading().is_first);
+        assert_eq!(fixture.clock.reading_at(ms(100)), ms(50));
+        fixture.command(500, &[(1, 5_000), (2, 1_000)]);
+        assert_eq!(fixture.clock.reading_at(ms(200)), ms(1_100));
     }
 
     #[test]
-    fn the_command_file_is_read_only_so_often_and_invalid_commands_are_ignored() {
-        let mut bench = Bench::new();
-        let _ = bench.clock.reading_at(ms(10));
-        bench.command(0, &[]);
-        assert_eq!(bench.clock.reading_at(ms(11)), ms(11), "not yet");
-        assert_eq!(bench.clock.reading_at(ms(12)), ms(12));
-        assert_eq!(bench.clock.reading_at(ms(13)), ms(12));
-        for nonsense in ["{", "[]", r#"{"serial":1}"#, "\u{0}"] {
-            std::fs::write(bench.file(), nonsense).unwrap();
-            assert_eq!(bench.clock.reading_at(ms(1_000)), ms(12), "{nonsense}");
+    fn command_file_is_polled_at_intervals_and_invalid_commands_are_ignored() {
+        let mut fixture = Fixture::new();
+        let _ = fixture.clock.reading_at(ms(10));
+        fixture.command(0, &[]);
+        assert_eq!(fixture.clock.reading_at(ms(11)), ms(11), "not yet");
+        assert_eq!(fixture.clock.reading_at(ms(12)), ms(12));
+        assert_eq!(fixture.clock.reading_at(ms(13)), ms(12));
+        for invalid in ["{", "[]", r#"{"serial":1}"#, "\u{0}"] {
+            std::fs::write(fixture.file(), invalid).unwrap();
+            assert_eq!(fixture.clock.reading_at(ms(1_000)), ms(12), "{invalid}");
         }
     }
 
     proptest! {
-        // Each command is a file.
+        // Each command writes a file, so run few cases.
         #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
         #[test]
-        fn it_never_runs_back(
+        fn clock_never_runs_backwards(
             steps in prop::collection::vec((0_u64..50, 0_u64..200_000, 0_u64..4, any::<u64>()), 1..24)
         ) {
-            let mut bench = Bench::new();
+            let mut fixture = Fixture::new();
             let (mut machine_ms, mut last) = (0, Duration::ZERO);
             for (passed_ms, rate_permille, jump, by_ms) in steps {
                 machine_ms += passed_ms;
-                bench.command(rate_permille, &[(jump, by_ms)]);
-                let reading = bench.clock.reading_at(ms(machine_ms));
+                fixture.command(rate_permille, &[(jump, by_ms)]);
+                let reading = fixture.clock.reading_at(ms(machine_ms));
                 prop_assert!(reading >= last);
                 last = reading;
             }

@@ -1,10 +1,9 @@
-//! The clock that a node counts by: monotonic, and it goes on while the machine is suspended.
+//! The node's clock: monotonic, and running during system suspend.
 //!
-//! [`std::time::Instant`] stands still then (it is `CLOCK_MONOTONIC`). A leader that was suspended would have its lease still, and
-//! answer reads from a state that others have changed since; so what promises hang on is counted by `CLOCK_BOOTTIME`.
+//! [`std::time::Instant`] uses `CLOCK_MONOTONIC`, which stops during suspend. A suspended leader would wake up with its
+//! lease intact and serve stale reads, so this clock uses `CLOCK_BOOTTIME`.
 //!
-//! For testing testers it can be made to run wrong while the node runs: see [`injected`]; or it is the machine's wall clock, which others
-//! may set, or make a process believe that they have: [`Clock::start_wall`].
+//! For testing, the clock can take [`injected`] faults, or follow the wall clock ([`Clock::start_wall`]).
 
 pub mod injected;
 
@@ -17,21 +16,21 @@ use nix::time::{ClockId, clock_gettime};
 
 use injected::InjectedClock;
 
-/// Counts the time since it was started. A clone goes on with the same zero, and is as wrong.
+/// Measures the time since its start. Clones share the origin and any injected fault.
 #[derive(Clone, Debug)]
 pub struct Clock {
     id: ClockId,
     zero: Duration,
-    wrong: Wrong,
+    fault: Fault,
 }
 
-/// What may be wrong with it.
+/// The kind of fault that the clock is subject to.
 #[derive(Clone, Debug)]
-enum Wrong {
-    Nothing,
+enum Fault {
+    None,
     Injected(Arc<Mutex<InjectedClock>>),
-    /// Others may set it back. What it has read at most, in nanoseconds since zero, is what it reads until it is there again.
-    Set(Arc<AtomicU64>),
+    /// The wall clock, which may be set back. Holds the highest reading so far, in nanoseconds, to stay monotonic.
+    WallClock(Arc<AtomicU64>),
 }
 
 fn read(id: ClockId) -> nix::Result<Duration> {
@@ -39,37 +38,37 @@ fn read(id: ClockId) -> nix::Result<Duration> {
 }
 
 impl Clock {
-    /// Begins to count.
+    /// Starts a correct clock.
     pub fn start() -> Clock {
-        let clock = |id| read(id).map(|zero| Clock { id, zero, wrong: Wrong::Nothing });
+        let clock = |id| read(id).map(|zero| Clock { id, zero, fault: Fault::None });
         let counts_suspension = clock(ClockId::CLOCK_BOOTTIME);
         counts_suspension.or_else(|_| clock(ClockId::CLOCK_MONOTONIC)).expect("the system has a clock")
     }
 
-    /// Begins to count; runs as wrong as the orders in `file` say.
+    /// Starts a clock that follows the commands in `file`.
     pub fn start_injected(file: &Path) -> Clock {
         let injected = Arc::new(Mutex::new(InjectedClock::new(file)));
-        Clock { wrong: Wrong::Injected(injected), ..Clock::start() }
+        Clock { fault: Fault::Injected(injected), ..Clock::start() }
     }
 
-    /// Begins to count by the machine's wall clock. No node in earnest should: it jumps when somebody sets it.
+    /// Starts a clock that follows the wall clock, including its forward jumps. For testing only.
     pub fn start_wall() -> Clock {
         let id = ClockId::CLOCK_REALTIME;
         let zero = read(id).expect("the system has a wall clock");
-        Clock { id, zero, wrong: Wrong::Set(Arc::default()) }
+        Clock { id, zero, fault: Fault::WallClock(Arc::default()) }
     }
 
-    /// The time since then.
+    /// Returns the time since the start.
     pub fn elapsed(&self) -> Duration {
         let since_zero = || read(self.id).expect("the clock is still there").saturating_sub(self.zero);
-        match &self.wrong {
-            Wrong::Nothing => since_zero(),
-            // Read under the lock: whoever is second there has the later time.
-            Wrong::Injected(injected) => {
+        match &self.fault {
+            Fault::None => since_zero(),
+            // Read under the lock, so that readings are ordered.
+            Fault::Injected(injected) => {
                 let mut injected = injected.lock().unwrap_or_else(PoisonError::into_inner);
                 injected.reading_at(since_zero())
             }
-            Wrong::Set(furthest) => {
+            Fault::WallClock(furthest) => {
                 let now_ns = u64::try_from(since_zero().as_nanos()).unwrap_or(u64::MAX);
                 let before_ns = furthest.fetch_max(now_ns, Ordering::Relaxed);
                 Duration::from_nanos(now_ns.max(before_ns))
@@ -77,7 +76,7 @@ impl Clock {
         }
     }
 
-    /// The same in milliseconds, rounded down.
+    /// Returns the time since the start in milliseconds, rounded down.
     pub fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -88,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_counts_the_time_of_suspensions_and_never_runs_back() {
+    fn clock_includes_suspend_and_is_monotonic() {
         let clock = Clock::start();
         assert_eq!(clock.id, ClockId::CLOCK_BOOTTIME);
         let readings: Vec<Duration> = (0..1000).map(|_| clock.elapsed()).collect();
@@ -98,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_that_is_set_back_stands_until_it_is_there_again() {
+    fn wall_clock_that_is_set_back_freezes_until_it_catches_up() {
         let mut clock = Clock::start_wall();
         let reached = clock.elapsed();
         clock.zero += Duration::from_secs(3_600);

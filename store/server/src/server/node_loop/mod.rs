@@ -1,8 +1,9 @@
-//! The node's thread: inputs from one bounded queue, in batches; outputs carried out in order.
+//! The node loop: reads batches of inputs from one bounded queue, and performs the replica's outputs in order.
 //!
-//! Every batch begins with the time, so a node that slept (a pause, a suspended machine, a thread without CPU time) learns of it
-//! before it handles anything that arrived meanwhile, and steps down or refuses instead of answering from the past.
-//! When the queue is full, client requests are refused (definitely: nothing was proposed) and peers' messages are dropped.
+//! Every batch starts with a tick. A node that was paused, suspended or starved of CPU therefore notices before it
+//! handles anything else, and steps down or refuses instead of serving stale state.
+//!
+//! When the queue is full, client requests fail definitely and peer messages are dropped.
 
 mod handle;
 
@@ -30,17 +31,16 @@ use crate::machine::Revision;
 use handle::LoopInput;
 pub use handle::NodeHandle;
 
-/// Most inputs that wait.
+/// Capacity of the queue.
 const QUEUE_INPUTS: usize = 8192;
-/// Most inputs handled as one step.
+/// Maximum inputs per step.
 const BATCH_INPUTS: usize = 512;
-/// How many changes of the leader are remembered.
+/// Number of leader changes to keep for the status.
 const KEPT_LEADER_CHANGES: usize = 32;
 
-/// Begins a link to a node at an address, if that makes sense.
+/// Starts a link to a node. Returns `None` for an invalid address.
 pub type Connect = Box<dyn Fn(NodeId, &str) -> Option<Link> + Send>;
 
-/// The loop.
 pub struct NodeLoop {
     node: NodeParts,
     queue: Receiver<LoopInput>,
@@ -55,26 +55,25 @@ pub struct NodeLoop {
     outputs: Vec<ReplicaOutput>,
 }
 
-/// What the loop works with.
+/// The components that the loop drives.
 pub struct NodeParts {
     pub id: NodeId,
-    /// All that decides. Its clock must read 0 when `clock` was started.
+    /// Its time 0 must be the start of `clock`.
     pub replica: Replica,
     pub disk: Arc<DiskQueue>,
     pub addresses: Addresses,
     pub connect: Connect,
     pub snapshots: Sender<SnapshotJob>,
-    /// The longest time between two ticks.
+    /// Maximum interval between ticks.
     pub tick_interval: Duration,
-    /// Bugs switched on. If there are any, a broken invariant is only reported.
+    /// With any defect enabled, an invariant violation is logged instead of fatal.
     pub defects: Defects,
     pub clock: Clock,
-    /// What this thread passes, if there is any of it.
+    /// `None` unless failpoints are enabled.
     pub failpoints: Option<Arc<Failpoints>>,
 }
 
 impl NodeLoop {
-    /// A loop and the handle to it.
     pub fn new(node: NodeParts) -> (NodeLoop, NodeHandle) {
         let (sender, queue) = sync_channel(QUEUE_INPUTS);
         let (revisions, seen_revisions) = watch::channel(node.replica.machine().revision());
@@ -97,14 +96,14 @@ impl NodeLoop {
         (node_loop, handle)
     }
 
-    /// The body of the thread: until it is asked to end, or cannot go on.
+    /// Runs until it is stopped or hits a fatal error.
     pub fn run(mut self) -> Result<(), Fatal> {
         self.connect_all();
         let mut next_tick = Instant::now();
         loop {
             let first = self.queue.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
             next_tick = Instant::now() + self.node.tick_interval;
-            // With the defect everything counts by this reading, a follower's promises included.
+            // Defect: uses this early reading for everything, including a follower's lease promises.
             let awake_ms = self.node.defects.has(Defect::LeaseReadAfterPause).then(|| self.now_ms());
             self.pass(Point::BeforeIntake)?;
             self.inputs.push(ReplicaInput::Tick { now_ms: 0 });
@@ -122,16 +121,16 @@ impl NodeLoop {
                     break;
                 }
                 next = self.queue.try_recv().ok();
-                // Whoever woke this thread has more on its way, if there is load: a turn for it makes one batch of what would be
-                // several: 13 to 23 % less processor time for 64 clients. On an idle machine it costs nothing.
+                // Under load, the sender that woke this thread has more to queue. Yielding once merges several batches
+                // into one, which saves 13 to 23 % of CPU time with 64 clients, and costs nothing when idle.
                 if next.is_none() && !has_yielded {
                     has_yielded = true;
                     std::thread::yield_now();
                     next = self.queue.try_recv().ok();
                 }
             }
-            // The time is read when everything is there, so that it covers a pause before that, and what a follower promises
-            // is counted from a time after the message arrived.
+            // Read the clock after collecting the batch, so that it covers any pause until now, and a follower's lease
+            // promise counts from after the message arrived.
             self.inputs[0] = ReplicaInput::Tick { now_ms: awake_ms.unwrap_or_else(|| self.now_ms()) };
             self.pass(Point::BeforeStep)?;
             let mut inputs = std::mem::take(&mut self.inputs);
@@ -139,12 +138,12 @@ impl NodeLoop {
             self.inputs = inputs;
             let latest = self.node.replica.machine().revision();
             self.revisions.send_if_modified(|revision| std::mem::replace(revision, latest) != latest);
-            self.carry_out()?;
-            // After what follows from it is on its way.
+            self.perform()?;
+            // Published only after the outputs that follow from it have been issued.
             let snapshot = self.node.replica.raft().status().snapshot;
             self.snapshot_index.send_if_modified(|index| std::mem::replace(index, snapshot) != snapshot);
             if stop {
-                // Those that wait learn it from their senders' end.
+                // Pending clients notice that their channels close.
                 return Ok(());
             }
         }
@@ -158,12 +157,12 @@ impl NodeLoop {
         failpoints::pass(self.node.failpoints.as_deref(), point)
     }
 
-    /// Takes one input into the batch; true: the end has been asked for.
+    /// Adds an input to the batch. Returns true if it asks the loop to stop.
     fn take(&mut self, input: LoopInput) -> bool {
         match input {
-            // Read again for each request: those that arrive while a batch is being collected may be later than its beginning.
+            // Read the clock for each request, which may have arrived after the batch began.
             LoopInput::Client { deadline, client, .. } if deadline <= Instant::now() => {
-                let detail = "its deadline had passed when the node came to it";
+                let detail = "the deadline passed while the request was queued";
                 let _ = client.send(Reply::failed(AttemptError::DeadlineExpired, detail));
             }
             LoopInput::Client { client, .. } if client.is_closed() => {}
@@ -174,7 +173,7 @@ impl NodeLoop {
                 self.inputs.push(ReplicaInput::Request { token, request });
             }
             LoopInput::Peer(messages) => self.inputs.extend(messages.into_iter().map(ReplicaInput::Receive)),
-            LoopInput::Look(look) => look(self),
+            LoopInput::Inspect(inspect) => inspect(self),
             LoopInput::Snapshot(event) => self.inputs.push(ReplicaInput::Snapshot(event)),
             LoopInput::Wake => {}
             LoopInput::Stop => return true,
@@ -182,7 +181,7 @@ impl NodeLoop {
         false
     }
 
-    /// After an early answer, no request waits any more; and the client may have hung up.
+    /// Replies to a request, unless a defect has already answered it or the client is gone.
     fn answer(&mut self, token: Token, reply: Reply) {
         let _ = self.waiting.remove(&token).map(|client| client.send(reply));
     }
@@ -191,12 +190,12 @@ impl NodeLoop {
         &mut self.node.replica
     }
 
-    /// How many requests wait for their answers.
+    /// Returns the number of pending requests.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// What this node says about itself, but for the leader's address.
+    /// Returns the node's status, without the leader's address.
     pub(super) fn status(&self, digest_at_index: Option<LogIndex>) -> NodeStatus {
         let (replica, machine) = (&self.node.replica, self.node.replica.machine());
         let raft = replica.raft().status();
@@ -221,8 +220,8 @@ impl NodeLoop {
         }
     }
 
-    /// The reply to a client's read or write, or a refusal in its place if a command says so.
-    fn pass_before(&self, reply: Reply) -> Reply {
+    /// Evaluates the failpoint for a read or write reply, which may replace it with an error.
+    fn apply_reply_failpoint(&self, reply: Reply) -> Reply {
         let point = match reply {
             Reply::Ok(Success::Read(_)) => Point::BeforeReadAnswer,
             Reply::Ok(Success::Written(_)) => Point::BeforeWriteAnswer,
@@ -230,12 +229,12 @@ impl NodeLoop {
         };
         match self.pass(point) {
             Ok(()) => reply,
-            Err(_) => Reply::failed(AttemptError::UnknownRefusal, "a command says that this failpoint fails"),
+            Err(_) => Reply::failed(AttemptError::UnknownRefusal, "error injected at a failpoint"),
         }
     }
 
-    /// Begins links to all nodes with a known address, before there is anything to send: what is sent while a link has no
-    /// connection yet is lost.
+    /// Updates the links to match the address book. Links start early, because messages sent before they connect are
+    /// lost.
     fn connect_all(&mut self) {
         let addresses = self.node.addresses.all();
         self.links.retain(|node, _| addresses.contains_key(node));
@@ -246,7 +245,7 @@ impl NodeLoop {
         }
     }
 
-    /// Sends a message over the link to its receiver; a node that is not known yet may have introduced itself.
+    /// Sends a message. Its recipient may have introduced itself since the links were last updated.
     fn send(&mut self, message: Message) {
         let point = match message.body {
             MessageBody::VoteReply { .. } => Some(Point::BeforeVoteReply),
@@ -254,7 +253,7 @@ impl NodeLoop {
             _ => None,
         };
         if point.is_some_and(|point| self.pass(point).is_err()) {
-            return; // As if it were lost on the way.
+            return; // Simulates a lost message.
         }
         if !self.links.contains_key(&message.to) {
             self.connect_all();
@@ -264,50 +263,50 @@ impl NodeLoop {
         }
     }
 
-    fn carry_out(&mut self) -> Result<(), Fatal> {
+    fn perform(&mut self) -> Result<(), Fatal> {
         let mut outputs = std::mem::take(&mut self.outputs);
         let mut end = Ok(());
         for output in outputs.drain(..) {
             match output {
                 ReplicaOutput::Persist(batch) => self.node.disk.push(batch),
                 ReplicaOutput::CompactLog { up_to } => self.node.disk.compact(up_to),
-                // Its thread ends before this one only by a failure, which has been reported.
+                // The snapshot thread exits early only on a failure, which it has reported.
                 ReplicaOutput::Snapshot(job) => drop(self.node.snapshots.send(job)),
                 ReplicaOutput::SnapshotInstalled { index, length_bytes } => info!(
                     event = "snapshot_installed",
                     node = self.node.id.0,
                     index = index.0,
                     bytes = length_bytes,
-                    "took over a snapshot of another node"
+                    "installed a snapshot"
                 ),
                 ReplicaOutput::Send(message) => self.send(message),
                 ReplicaOutput::MembershipChanged { membership } => {
                     let (node, configuration) = (self.node.id.0, membership.to_string());
-                    info!(event = "membership", node, configuration, "another configuration is in effect");
+                    info!(event = "membership", node, configuration, "the membership changed");
                     self.node.addresses.learn_members(&membership);
                     self.connect_all();
                 }
                 ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms } => {
-                    let reply = self.pass_before(reply);
-                    // Only now: the process may have been stopped between its last look at the clock and the read.
+                    let reply = self.apply_reply_failpoint(reply);
+                    // Check the lease after the read: the process may have been paused since the last tick.
                     let is_valid = self.now_ms() < valid_until_ms;
                     self.answer(token, if is_valid { reply } else { Reply::lease_is_over() });
                 }
                 ReplicaOutput::Answer { token, reply } => {
-                    let reply = self.pass_before(reply);
+                    let reply = self.apply_reply_failpoint(reply);
                     self.answer(token, reply);
                 }
                 ReplicaOutput::RoleChanged { term, role, leader } => self.role_changed(term, role, leader),
                 ReplicaOutput::RemovedFromCluster => warn!(
-                    "this node is a member of the cluster no more: it can be stopped and its data directory deleted"
+                    "this node was removed from the cluster; it can be stopped and its data directory deleted"
                 ),
                 ReplicaOutput::FollowerLostLog { follower, acknowledged } => error!(
                     event = "follower_lost_log",
                     node = self.node.id.0,
                     follower = follower.0,
                     acknowledged = acknowledged.0,
-                    "a follower no longer has what it acknowledged: was its data directory emptied? It is sent \
-                     everything again, but what it helped to commit or to elect is no longer safe"
+                    "a follower lost acknowledged entries; was its data directory wiped? They will be resent, but the commits \
+                     and elections that it took part in are no longer safe"
                 ),
                 ReplicaOutput::InvariantBroken { what } => {
                     let fatal = self.node.defects.is_empty();
@@ -316,7 +315,7 @@ impl NodeLoop {
                         node = self.node.id.0,
                         fatal,
                         what,
-                        "an invariant of Raft is broken"
+                        "Raft invariant violated"
                     );
                     if fatal {
                         end = Err(Fatal::InvariantBroken { what });

@@ -1,11 +1,11 @@
-//! Committed entries, applied to the state machine in order, and the answers that follow from that.
+//! Applies committed entries to the state machine, and replies to their requests.
 
 use labrys_raft::{Defect, Entry, Input, Payload, Token};
 
 use super::{Replica, ReplicaOutput};
 use crate::client::logic::Reply;
 use crate::client::{AttemptError, Success};
-use crate::machine::{Outcome, Surroundings};
+use crate::machine::{LocalContext, Outcome};
 
 impl Replica {
     pub(super) fn apply(&mut self, entries: Vec<(Entry, Option<Token>)>, outputs: &mut Vec<ReplicaOutput>) {
@@ -18,7 +18,7 @@ impl Replica {
         let (mut tokens, mut outcomes) = (Vec::new(), Vec::new());
         for (entry, token) in entries {
             self.machine
-                .set_surroundings(Surroundings { clock_ms: self.now_ms, proposed_here: token.is_some() });
+                .set_local_context(LocalContext { clock_ms: self.now_ms, proposed_here: token.is_some() });
             let outcome = self.machine.apply(&entry);
             if let Some(token) = token
                 && let Some(success) = self.success_of_entry(&entry, token)
@@ -45,8 +45,8 @@ impl Replica {
         self.inputs.push(Input::Applied { index: self.machine.applied() });
     }
 
-    /// What ends with an entry that is none of the state machine's: a change of the membership, or a read through the log,
-    /// which sees what was applied before it.
+    /// Returns the result of a request that its entry completes without a command: a membership change, or a read
+    /// through the log.
     fn success_of_entry(&mut self, entry: &Entry, token: Token) -> Option<Success> {
         match entry.payload {
             Payload::Membership(_) => Some(Success::MembershipChanged { index: entry.index }),
@@ -59,7 +59,7 @@ impl Replica {
     }
 }
 
-/// What the client is told of a write that was applied.
+/// Translates the outcome of a write into the client's reply.
 pub(super) fn reply_of(outcome: Outcome) -> Reply {
     let (error, detail) = match outcome {
         Outcome::Done(written) => return Reply::Ok(Success::Written(written)),

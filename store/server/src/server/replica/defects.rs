@@ -1,4 +1,4 @@
-//! What defects of the replica do that is more than a line in the place of another.
+//! The replica's defects that need more than one line.
 
 use bytes::Bytes;
 use labrys_raft::{Entry, LogIndex, Payload, Term, Token};
@@ -7,7 +7,7 @@ use super::{Replica, ReplicaOutput, reply_of};
 use crate::machine::{Done, Operation, Outcome, Revision, Step, StepResult, Written};
 
 impl Replica {
-    /// A defect: the comparison is made against what is applied now, although other writes may be on their way.
+    /// Defect: evaluates a compare-and-set against the applied state, ignoring writes in flight.
     pub(super) fn evaluate_now(&self, operation: Operation) -> Result<Operation, Outcome> {
         match operation {
             Operation::Step(Step::CompareAndSet { key, expected, value }) => match self.machine.get(&key) {
@@ -18,7 +18,7 @@ impl Replica {
         }
     }
 
-    /// A defect: what is only proposed counts as done, in a state that reads are answered from.
+    /// Defect: applies an uncommitted command to a copy of the state that serves reads.
     pub(super) fn apply_optimistically(&mut self, command: Bytes) {
         let machine = self.optimistic.get_or_insert_with(|| self.machine.clone());
         let payload = Payload::Command(command);
@@ -26,7 +26,7 @@ impl Replica {
     }
 }
 
-/// A defect: the leader has only appended the write.
+/// Defect: acknowledges a write that the leader has only appended.
 pub(super) fn early_answer(token: Token) -> ReplicaOutput {
     ReplicaOutput::Answer { token, reply: reply_of(without_the_log(StepResult::Put)) }
 }

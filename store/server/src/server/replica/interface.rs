@@ -1,4 +1,4 @@
-//! What goes into a replica, and what comes out of it.
+//! Inputs and outputs of a replica.
 
 use labrys_raft::{
     Change, LogIndex, Membership, Message, NodeId, PersistBatch, ReadMode, Role, Sequence, Term, Token,
@@ -9,61 +9,61 @@ use super::{SnapshotEvent, SnapshotJob};
 use crate::client::logic::Reply;
 use crate::machine::{Command, Query};
 
-/// What goes in.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// An input to [`super::Replica::handle`].
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug)]
 pub enum ReplicaInput {
-    /// The monotonic clock reads this, in milliseconds since any fixed point. To be given first in every batch.
+    /// The current reading of the monotonic clock. Must come first in every batch.
     Tick { now_ms: u64 },
-    /// A message of a peer.
+    /// A message from a peer.
     Receive(Message),
-    /// A client's request. `token` is never used twice in the life of a replica; exactly one answer will name it, unless the replica is
-    /// dropped before.
+    /// A client request. `token` must be unique over the replica's lifetime. It gets exactly one reply, unless the
+    /// replica is dropped first.
     Request { token: Token, request: ClientRequest },
     /// Everything up to and including this batch is durable.
     Persisted { sequence: Sequence },
-    /// What came of something done with snapshot files.
+    /// The result of a snapshot job.
     Snapshot(SnapshotEvent),
 }
 
-/// What a client wants.
+/// A request from a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientRequest {
-    /// Something of the state, as current as the mode says.
+    /// A read in the given mode.
     Read(Query, ReadMode),
-    /// A change.
+    /// A write.
     Write(Command),
-    /// A change of the membership.
+    /// A membership change.
     Change(Change),
-    /// Another leader: this one, or whoever has most of the log.
+    /// A leadership transfer to this node, or to the most up-to-date voter.
     Transfer(Option<NodeId>),
 }
 
-/// What comes out.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// An action that the replica's driver must perform.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug)]
 pub enum ReplicaOutput {
-    /// Make this durable, then say so.
+    /// Make the batch durable, then report [`ReplicaInput::Persisted`].
     Persist(PersistBatch),
     /// The log up to and including `up_to` may be dropped.
     CompactLog { up_to: LogIndex },
-    /// Do this with snapshot files, in order, beside everything else; then give [`ReplicaInput::Snapshot`].
+    /// Run the job in the background, in order with other jobs, then report [`ReplicaInput::Snapshot`].
     Snapshot(SnapshotJob),
-    /// For the operator: a snapshot from another node has taken the place of the state.
+    /// A received snapshot has replaced the state. For logging.
     SnapshotInstalled { index: LogIndex, length_bytes: u64 },
-    /// Give this to the network.
+    /// Send the message.
     Send(Message),
-    /// Tell the client. After an early answer (a defect) a second one for the same token may come, to be ignored. Where a leader that it
-    /// names is reached, is for the driver to say.
+    /// Reply to the client; the driver fills in the leader's address. With a defect, a second reply for the same token
+    /// may follow and should be ignored.
     Answer { token: Token, reply: Reply },
-    /// Read the clock of [`ReplicaInput::Tick`] now, and tell the client if it is before `valid_until_ms`; the lease under which this was
-    /// read is over otherwise, and what was read may not be current.
+    /// Read the clock of [`ReplicaInput::Tick`] now, and send the reply only if it is before `valid_until_ms`.
+    /// Otherwise the lease has expired and the result may be stale.
     AnswerUnderLease { token: Token, reply: Reply, valid_until_ms: u64 },
-    /// Another configuration is in effect: its members may be somewhere new.
+    /// A new configuration is active, possibly with new addresses.
     MembershipChanged { membership: Box<Membership> },
     /// The role, term or leader changed.
     RoleChanged { term: Term, role: Role, leader: Option<NodeId> },
-    /// An invariant of Raft is broken: end the process, unless a defect is switched on.
+    /// A Raft invariant was violated. Exit, unless a defect is enabled.
     InvariantBroken { what: String },
     /// Tell the operator; see [`labrys_raft::Effect::RemovedFromCluster`].
     RemovedFromCluster,

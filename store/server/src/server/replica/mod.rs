@@ -1,9 +1,9 @@
-//! The Raft core and the state machine, joined: requests, messages and "durable now" go in; batches for the disk, messages
-//! and answers come out. No clock, no disk, no socket, no thread: the server and a simulator run the same code.
+//! The Raft core joined with the state machine. Requests, messages and durability reports go in; disk batches, messages
+//! and replies come out. It uses no clock, disk, socket or thread, so the server and the simulator run the same code.
 //!
-//! The duties of [`labrys_raft::Effect`]'s driver that need no I/O are done here: committed entries are applied in order and
-//! at once, proposals and reads are answered when their effect says so. What is left to the caller: carry out the outputs
-//! in order, and give [`ReplicaInput::Persisted`] after a batch is durable and not before.
+//! The replica performs the [`labrys_raft::Effect`]s that need no I/O: it applies committed entries immediately, and
+//! answers proposals and reads. Its caller must perform the outputs in order, and report [`ReplicaInput::Persisted`]
+//! only after a batch is durable.
 
 mod applying;
 mod defects;
@@ -30,32 +30,33 @@ pub use interface::{ClientRequest, ReplicaInput, ReplicaOutput};
 use snapshots::Snapshots;
 pub use snapshots::{SnapshotEvent, SnapshotJob, SnapshotPolicy};
 
-/// One server's part in the cluster, without its I/O.
+/// One replica of the store, without I/O.
 #[derive(Debug)]
 pub struct Replica {
     node: Node,
     machine: Machine,
     defects: Defects,
-    /// What the reads that wait want.
+    /// The queries of the pending reads.
     reads: BTreeMap<Token, Query>,
     now_ms: u64,
     clock: LogClock,
-    /// The tick that was proposed and is not applied yet.
+    /// The proposed tick that is not applied yet, if any.
     tick: Option<Token>,
     ticks: u64,
     effects: Vec<Effect>,
     inputs: Vec<Input>,
-    /// Puts of this step that are to be answered early (a defect).
+    /// Defect: the puts of this step to acknowledge early.
     early: Vec<Token>,
-    /// The state as if all proposals had taken effect (a defect).
+    /// Defect: the state with all proposals applied.
     optimistic: Option<Machine>,
-    /// Leases seen to be expired, whose revocation has not been applied yet (a defect).
+    /// Defect: leases seen to be expired, whose revocation is not applied yet.
     overdue: Vec<LeaseId>,
     snapshots: Snapshots,
 }
 
 impl Replica {
-    /// A replica that starts with `machine`, which was applied up to the newest snapshot of what was durable, at `now_ms`.
+    /// Creates a replica at time `now_ms`. `machine` must be restored from the snapshot in `recovered`, if there is
+    /// one.
     pub fn new(
         config: Config,
         recovered: Recovered,
@@ -85,7 +86,7 @@ impl Replica {
         })
     }
 
-    /// Handles a batch of inputs, in order, as one step. What follows is appended to `outputs`.
+    /// Handles a batch of inputs in order, as one step, and appends the results to `outputs`.
     pub fn handle(
         &mut self,
         inputs: impl IntoIterator<Item = ReplicaInput>,
@@ -128,7 +129,7 @@ impl Replica {
             let mut effects = std::mem::take(&mut self.effects);
             self.node.step_all(self.inputs.drain(..), &mut effects);
             for effect in effects.drain(..) {
-                self.carry_out(effect, outputs);
+                self.perform(effect, outputs);
             }
             self.effects = effects;
         }
@@ -173,8 +174,8 @@ impl Replica {
         Stamped { time_ms: self.clock.stamp_ms(self.now_ms), body }
     }
 
-    /// If a lease has expired, by the time with which this node would stamp a command, the leader proposes one that carries
-    /// nothing else, so that leases end when no client writes. One at a time.
+    /// Proposes a tick if a lease is due to expire, so that leases end even without client writes. At most one tick is
+    /// pending.
     fn propose_tick(&mut self) {
         let stamp_ms = self.clock.stamp_ms(self.now_ms);
         let due = self.machine.next_expiry().filter(|(expires_ms, _)| *expires_ms <= stamp_ms);
@@ -186,7 +187,7 @@ impl Replica {
             self.overdue.extend(due.map(|(_, lease)| lease));
         }
         if let Ok(command) = self.stamped(Body::Tick { revoked: self.overdue.clone() }).encode() {
-            // From the far end, so that it is never one of the driver's.
+            // Counts down from the maximum, to stay clear of the driver's tokens.
             let token = Token(u64::MAX - self.ticks);
             self.ticks += 1;
             self.tick = Some(token);
@@ -194,7 +195,7 @@ impl Replica {
         }
     }
 
-    fn carry_out(&mut self, effect: Effect, outputs: &mut Vec<ReplicaOutput>) {
+    fn perform(&mut self, effect: Effect, outputs: &mut Vec<ReplicaOutput>) {
         match effect {
             Effect::Persist(batch) => outputs.push(ReplicaOutput::Persist(batch)),
             Effect::Send(message) => outputs.push(ReplicaOutput::Send(message)),
@@ -203,7 +204,7 @@ impl Replica {
             | Effect::ReadSnapshotChunk { .. }
             | Effect::WriteSnapshotChunk { .. }
             | Effect::CompactLog { .. }
-            | Effect::DropSnapshots { .. }) => self.carry_out_snapshot(effect, outputs),
+            | Effect::DropSnapshots { .. }) => self.perform_snapshot_effect(effect, outputs),
             Effect::ReadReady { token, valid_until_ms, .. } => {
                 if let Some(query) = self.reads.remove(&token) {
                     let reply = Reply::Ok(Success::Read(self.machine.read(&query)));
@@ -239,7 +240,7 @@ impl Replica {
         }
     }
 
-    /// Where a watch begins that wants everything from a revision on, or everything from now on.
+    /// Returns the first revision of a watch: `asked`, or else the next one.
     pub fn watch_from(&self, asked: Option<Revision>) -> Revision {
         match asked {
             Some(revision) if !self.defects.has(Defect::WatchGapOnReconnect) => revision,
@@ -247,7 +248,7 @@ impl Replica {
         }
     }
 
-    /// The state machine.
+    /// Returns the state machine.
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
@@ -256,15 +257,15 @@ impl Replica {
         let (error, detail) = match reason {
             RefusalReason::NotLeader { leader } => return Reply::NotLeader { leader, address: None },
             RefusalReason::ChangeRefused(refusal) => {
-                let passes =
+                let is_transient =
                     matches!(refusal, ChangeRefusal::Lags { .. } | ChangeRefusal::TermNotEstablished);
-                let error = if passes { AttemptError::NotYet } else { AttemptError::Malformed };
+                let error = if is_transient { AttemptError::NotYet } else { AttemptError::Malformed };
                 return Reply::failed(error, refusal.to_string());
             }
             RefusalReason::Transferring { .. } => {
                 (AttemptError::Transferring, "leadership is being handed over")
             }
-            RefusalReason::TransferGivenUp => {
+            RefusalReason::TransferTimedOut => {
                 (AttemptError::UnknownRefusal, "leadership was not taken over in time")
             }
             RefusalReason::Overloaded => (AttemptError::Overloaded, "too many requests are waiting"),
@@ -281,7 +282,7 @@ impl Replica {
         Reply::failed(error, detail)
     }
 
-    /// The Raft core.
+    /// Returns the Raft core.
     pub fn raft(&self) -> &Node {
         &self.node
     }

@@ -1,7 +1,7 @@
-//! The replica's part in snapshots: when one is taken, and how the state machine is replaced by one that was received.
+//! The replica's snapshot logic: when to take one, and installing a received one.
 //!
-//! Taking one costs the replica a clone of the state machine's roots, O(1); serialising it and making it durable is done
-//! elsewhere, beside the writes that follow. A received one arrives here as a state machine that is ready to be used.
+//! Taking a snapshot costs the replica an O(1) clone; it is serialized and synced in the background. A received
+//! snapshot arrives here as a ready state machine.
 
 use bytes::Bytes;
 use labrys_raft::{Defect, Effect, Entry, Input, LogIndex, NodeId, Payload, Snapshot, SnapshotPoint, Token};
@@ -9,13 +9,13 @@ use labrys_raft::{Defect, Effect, Entry, Input, LogIndex, NodeId, Payload, Snaps
 use super::{Replica, ReplicaOutput};
 use crate::machine::{Machine, MachineSnapshot};
 
-/// When a snapshot is taken.
+/// The thresholds for taking a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotPolicy {
-    /// As soon as so many entries were applied since the last one.
+    /// Entries applied since the last snapshot.
     pub entries: u64,
-    /// As soon as entries of so many bytes were applied since the last one; but of no fewer than that one has, so that
-    /// snapshots never cost more than as many bytes as the log.
+    /// Payload bytes applied since the last snapshot. That snapshot's size is used if it is larger, so that this
+    /// threshold never makes snapshots cost more I/O than the log.
     pub bytes: u64,
 }
 
@@ -25,11 +25,11 @@ impl Default for SnapshotPolicy {
     }
 }
 
-/// Something to be done with a snapshot file.
-#[allow(missing_docs, reason = "what is not plain from the name of a field stands at the variant")]
+/// A job for the snapshot thread.
+#[allow(missing_docs, reason = "the variants document their fields")]
 #[derive(Clone, Debug)]
 pub enum SnapshotJob {
-    /// Write the state as it was at `point` and make it durable, then give [`SnapshotEvent::Taken`].
+    /// Durably write the state at `point`, then report [`SnapshotEvent::Taken`].
     Take { point: SnapshotPoint, machine: Box<MachineSnapshot> },
     /// See [`Effect::WriteSnapshotChunk`].
     Receive { snapshot: Snapshot, offset: u64, data: Bytes },
@@ -39,42 +39,41 @@ pub enum SnapshotJob {
     DropBelow { index: LogIndex },
 }
 
-/// What came of it.
+/// The result of a [`SnapshotJob`].
 #[derive(Clone, Debug)]
 pub enum SnapshotEvent {
-    /// One taken here is durable.
+    /// A local snapshot is durable.
     Taken(Snapshot),
-    /// One received is durable: its state machine.
+    /// A received snapshot is durable, and decoded into this state machine.
     Received(Snapshot, Box<Machine>),
-    /// What only the core has to know.
+    /// A result that is passed on to the Raft core.
     Other(Input),
 }
 
-/// What a replica remembers of snapshots.
+/// The replica's snapshot state.
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
     policy: SnapshotPolicy,
-    /// Where the newest one stands, and its size.
+    /// Index of the newest snapshot.
     last: LogIndex,
     last_bytes: u64,
-    /// How much was applied since then.
+    /// Payload bytes applied since the newest snapshot.
     bytes_since: u64,
-    /// One is being taken.
+    /// Whether a snapshot is being written.
     is_taking: bool,
-    /// One is to be taken at once: somebody has asked for it.
-    is_asked: bool,
-    /// Those that were received, until the core says whether they are to be used. Two leaders in succession may send two, which
-    /// arrive together.
+    /// Whether a snapshot was requested regardless of the policy.
+    is_requested: bool,
+    /// Received snapshots that the core has not installed yet. Two successive leaders' snapshots can arrive in one
+    /// batch.
     received: Vec<(Snapshot, Box<Machine>)>,
-    /// One that is to be used and is not there yet, and what is to be applied after it (a defect).
+    /// Defect: a snapshot installed before its data arrived. `delayed` holds the entries to apply after it.
     awaited: Option<Snapshot>,
     delayed: Vec<(Entry, Option<Token>)>,
-    /// The state before the last entries were applied (a defect).
+    /// Defect: the state before the last entries were applied.
     earlier: Option<MachineSnapshot>,
 }
 
 impl Snapshots {
-    /// The newest one is `last`.
     pub(super) fn new(policy: SnapshotPolicy, last: Option<&Snapshot>) -> Snapshots {
         let (index, bytes) = last.map_or((LogIndex(0), 0), |last| (last.index(), last.length_bytes));
         Snapshots { policy, last: index, last_bytes: bytes, ..Snapshots::default() }
@@ -99,16 +98,15 @@ impl Replica {
                 Input::SnapshotStored { snapshot }
             }
             SnapshotEvent::Other(input) => {
-                // What cannot be read back as it was written is to be replaced by a snapshot of the present state.
-                self.snapshots.is_asked |= matches!(input, Input::SnapshotUnreadable { .. });
+                // Replace an unreadable snapshot with a new one.
+                self.snapshots.is_requested |= matches!(input, Input::SnapshotUnreadable { .. });
                 input
             }
         };
         self.inputs.push(input);
     }
 
-    /// The effects that are about snapshots.
-    pub(super) fn carry_out_snapshot(&mut self, effect: Effect, outputs: &mut Vec<ReplicaOutput>) {
+    pub(super) fn perform_snapshot_effect(&mut self, effect: Effect, outputs: &mut Vec<ReplicaOutput>) {
         let job = match effect {
             Effect::RestoreSnapshot { snapshot } => return self.restore(&snapshot, outputs),
             Effect::CompactLog { up_to } => return outputs.push(ReplicaOutput::CompactLog { up_to }),
@@ -124,11 +122,11 @@ impl Replica {
         outputs.push(ReplicaOutput::Snapshot(job));
     }
 
-    /// Puts the state machine of a received snapshot in the place of this one.
+    /// Replaces the state machine with that of a received snapshot.
     fn restore(&mut self, snapshot: &Snapshot, outputs: &mut Vec<ReplicaOutput>) {
         let Some(position) = self.snapshots.received.iter().position(|(received, _)| received == snapshot)
         else {
-            // Only with a defect: the core counts on what is not there yet.
+            // Reached only with a defect: the core installed the snapshot before its data arrived.
             self.snapshots.awaited = Some(snapshot.clone());
             return;
         };
@@ -150,7 +148,7 @@ impl Replica {
         (self.snapshots.last, self.snapshots.last_bytes) = (snapshot.index(), snapshot.length_bytes);
     }
 
-    /// Entries are about to be applied; gives them back, unless they have to wait.
+    /// Accounts for entries that are about to be applied. Returns them, unless a defect delays them.
     pub(super) fn before_apply(
         &mut self,
         entries: Vec<(Entry, Option<Token>)>,
@@ -170,24 +168,24 @@ impl Replica {
         entries
     }
 
-    /// Has a snapshot taken as soon as possible, whether or not one is due. Gives the index that it contains at least; the newest one
-    /// may do already.
-    pub fn ask_for_snapshot(&mut self) -> LogIndex {
-        self.snapshots.is_asked |= self.machine.applied() > self.node.status().snapshot;
+    /// Requests a snapshot regardless of the policy, and returns the index that it must cover. The newest snapshot may
+    /// already do so.
+    pub fn request_snapshot(&mut self) -> LogIndex {
+        self.snapshots.is_requested |= self.machine.applied() > self.node.status().snapshot;
         self.machine.applied()
     }
 
-    /// Takes a snapshot if one is due.
     pub(super) fn take_snapshot_if_due(&mut self, outputs: &mut Vec<ReplicaOutput>) {
-        let Snapshots { policy, last, last_bytes, bytes_since, is_taking, is_asked, .. } = &self.snapshots;
+        let Snapshots { policy, last, last_bytes, bytes_since, is_taking, is_requested, .. } =
+            &self.snapshots;
         let entries_since = self.machine.applied().0.saturating_sub(last.0);
         let is_due =
-            *is_asked || entries_since >= policy.entries || *bytes_since >= policy.bytes.max(*last_bytes);
+            *is_requested || entries_since >= policy.entries || *bytes_since >= policy.bytes.max(*last_bytes);
         if *is_taking || !is_due {
             return;
         }
         let Some(point) = self.node.snapshot_point() else { return };
-        self.snapshots.is_asked = false;
+        self.snapshots.is_requested = false;
         let machine = if self.defects.has(Defect::AppliedIndexNonatomic) {
             self.snapshots.earlier.clone().unwrap_or_else(|| self.machine.snapshot())
         } else {

@@ -1,4 +1,4 @@
-//! Why a node cannot start, and why one cannot go on.
+//! Startup errors and fatal errors.
 
 use std::io;
 
@@ -10,14 +10,14 @@ use crate::server::data_dir::DataDirError;
 use crate::server::failpoints::Reached;
 
 /// A node cannot start.
-#[allow(missing_docs, reason = "the messages say what it is")]
+#[allow(missing_docs, reason = "the error messages document the variants")]
 #[derive(Debug, Error)]
 pub enum StartError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The options make no sense, or the log and the snapshots do not fit together.
+    /// The configuration is invalid, or the log and the snapshot are inconsistent.
     #[error(transparent)]
     Raft(#[from] labrys_raft::StartError),
     #[error(transparent)]
@@ -26,15 +26,15 @@ pub enum StartError {
     System { action: &'static str, source: io::Error },
 }
 
-/// Why a node cannot go on.
-#[allow(missing_docs, reason = "the messages say what it is")]
+/// An error that stops a running node.
+#[allow(missing_docs, reason = "the error messages document the variants")]
 #[derive(Debug, Error)]
 pub enum Fatal {
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(transparent)]
     Failpoint(#[from] Reached),
-    #[error("an invariant of Raft is broken: {what}")]
+    #[error("Raft invariant violated: {what}")]
     InvariantBroken { what: String },
     #[error("the {thread} thread panicked; this is a bug")]
     Panicked { thread: &'static str },

@@ -1,7 +1,4 @@
-//! Starting and stopping a node.
-//!
-//! - `options`: what it is started with; `errors`: why it cannot start or go on;
-//! - `restore`: what it finds in its data directory.
+//! Startup and shutdown of a node.
 
 mod errors;
 mod options;
@@ -42,21 +39,21 @@ pub use errors::{Fatal, StartError};
 pub use options::ServerOptions;
 pub use restore::{Restored, restore};
 
-/// How long open calls may take to end after the end has been asked for.
+/// How long in-flight calls may take to finish during shutdown.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(300);
-/// Most calls of one connection at a time; further ones wait at the client.
+/// Maximum concurrent calls per connection; further ones wait at the client.
 const MAX_STREAMS: u32 = 1024;
-/// HTTP/2 windows that a few batches fit into.
+/// HTTP/2 window size, enough for several batches.
 const WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
-/// A running node. Dropping it is as abrupt as a crash, only that its threads are gone when the drop is done.
+/// A running node. Dropping it simulates a crash, except that the drop joins its threads.
 pub struct Server {
     handle: NodeHandle,
     disk: Arc<DiskQueue>,
     threads: Vec<JoinHandle<()>>,
     serving: tokio::task::JoinHandle<()>,
     shutdown: Option<oneshot::Sender<()>>,
-    /// Set: what takes long is given up.
+    /// Set to cancel long-running jobs.
     ending: Arc<AtomicBool>,
     failpoints: Option<Arc<Failpoints>>,
     fatal: mpsc::UnboundedReceiver<Fatal>,
@@ -71,7 +68,7 @@ impl Server {
         let failpoints = options.failpoints.then(Arc::<Failpoints>::default);
         if failpoints.is_some() {
             let event = "failpoints";
-            warn!(event, node = id.0, "this node pauses, fails and exits where a command says so");
+            warn!(event, node = id.0, "failpoints are enabled");
         }
         let security = &options.security;
         options.peers.values().try_for_each(|address| Remote::new(address, security).map(drop))?;
@@ -80,14 +77,14 @@ impl Server {
         let OpenedDirectory { disk: real_disk, identity, lock } =
             data_dir::open(&options.data_dir, id, &founders)?;
         let mut options = options.clone();
-        options.begin_with(&identity.members);
+        options.set_initial_members(&identity.members);
         let snapshot_disk = RealDisk::open(&options.data_dir).map_err(system("open the data directory"))?;
         let Restored { wal, replica, store, entries } = restore(
-            Box::new(real_disk.passing(failpoints.clone())),
-            Box::new(snapshot_disk.passing(failpoints.clone())),
+            Box::new(real_disk.with_failpoints(failpoints.clone())),
+            Box::new(snapshot_disk.with_failpoints(failpoints.clone())),
             &options,
         )?;
-        if !identity.began_with(&founders) {
+        if !identity.has_initial_members(&founders) {
             check_members(&identity, &replica, &founders)?;
         }
         let (term, snapshot) = (replica.raft().status().term.0, replica.raft().status().snapshot.0);
@@ -122,23 +119,23 @@ impl Server {
         let (is_ending, event_handle) = (Arc::clone(&ending), handle.clone());
         threads.push(spawn("snapshot", fatal_sender.clone(), move || {
             let report = |event| event_handle.snapshot_event(event);
-            let go_on = || !is_ending.load(Ordering::Relaxed);
-            snapshot_thread::run(id, store, &jobs, report, &go_on).map_err(Fatal::from)
+            let should_continue = || !is_ending.load(Ordering::Relaxed);
+            snapshot_thread::run(id, store, &jobs, report, &should_continue).map_err(Fatal::from)
         })?);
         threads.push(spawn("node", fatal_sender.clone(), move || node_loop.run())?);
 
-        let (shutdown, shutdown_asked) = oneshot::channel();
+        let (shutdown, shutdown_requested) = oneshot::channel();
         let services = Services {
             handle: handle.clone(),
             addresses,
             disk: Arc::clone(&disk),
-            answered: Arc::default(),
+            requests: Arc::default(),
             failpoints: failpoints.clone(),
             security: Arc::new(options.security),
         };
         let serving = async move {
             let ended = tokio::select! {
-                ended = serve(listener, &services, shutdown_asked) => ended,
+                ended = serve(listener, &services, shutdown_requested) => ended,
                 ended = serve_metrics(metrics_listener, &services) => ended,
             };
             if let Err(detail) = ended {
@@ -152,18 +149,18 @@ impl Server {
         Ok(Server { handle, disk, threads, serving, shutdown, ending, failpoints, fatal, _lock: lock })
     }
 
-    /// Waits until the node cannot go on.
+    /// Waits for a fatal error.
     pub async fn failed(&mut self) -> Fatal {
         match self.fatal.recv().await {
             Some(fatal) => fatal,
-            // The threads have ended without a word: they were asked to.
+            // The threads were stopped without an error.
             None => std::future::pending().await,
         }
     }
 
-    /// Ends in an orderly way: requests that wait are told so, the log is written to its end.
+    /// Shuts down gracefully: fails the pending requests and flushes the log.
     pub async fn stop(mut self) -> Result<(), Fatal> {
-        self.end_threads();
+        self.stop_threads();
         if let Some(shutdown) = self.shutdown.take() {
             let _ = shutdown.send(());
         }
@@ -171,8 +168,8 @@ impl Server {
         self.fatal.try_recv().map_or(Ok(()), Err)
     }
 
-    /// What pauses at a failpoint goes on, so that it can end.
-    fn end_threads(&self) {
+    /// Tells all threads to stop, including those paused at a failpoint.
+    fn stop_threads(&self) {
         self.ending.store(true, Ordering::Relaxed);
         if let Some(failpoints) = &self.failpoints {
             failpoints.execute(FailpointCommand::Clear { point: None });
@@ -188,14 +185,14 @@ impl Drop for Server {
         if self.shutdown.is_some() {
             self.disk.abandon();
         }
-        self.end_threads();
+        self.stop_threads();
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
     }
 }
 
-/// A thread whose failure and whose panic are reported.
+/// Spawns a thread that reports its error or panic on `fatal`.
 fn spawn(
     name: &'static str,
     fatal: mpsc::UnboundedSender<Fatal>,
@@ -216,18 +213,18 @@ fn spawn(
 fn clock(options: &ServerOptions) -> Clock {
     let (event, node) = ("clock_faults", options.raft.id.0);
     if let Some(file) = &options.clock_file {
-        warn!(event, node, file = %file.display(), "the clock runs as wrong as a file says");
+        warn!(event, node, file = %file.display(), "clock fault injection is enabled");
         return Clock::start_injected(file);
     }
     if options.wall_clock {
-        warn!(event, node, "the clock is the machine's wall clock, which can be set");
+        warn!(event, node, "using the wall clock instead of a monotonic clock");
         return Clock::start_wall();
     }
     Clock::start()
 }
 
-/// Who is a majority, is said by the log or a snapshot, and else by what was recorded when the node was created; never by the command
-/// line of this start, which names other members.
+/// Handles a `--peers` whose ids differ from the recorded initial members. That is an error unless the log or a
+/// snapshot has a configuration, which then defines the quorum.
 fn check_members(
     identity: &Identity,
     replica: &Replica,
@@ -240,12 +237,12 @@ fn check_members(
         event = "peers_give_addresses_only",
         node = identity.node.0,
         configuration = %replica.raft().membership(),
-        "--peers names other members than this node was created with: the members are those of the configuration in the log"
+        "--peers differs from this node's initial members; using the configuration in the log"
     );
     Ok(())
 }
 
-/// What begins links, on the current runtime.
+/// Returns a function that starts links on the current runtime.
 fn connector(options: &ServerOptions) -> Connect {
     let runtime = tokio::runtime::Handle::current();
     let address = options.peers.get(&options.raft.id.0).cloned().unwrap_or_default();
@@ -275,7 +272,6 @@ fn listeners(
     Ok((grpc, metrics.transpose().map_err(system("listen on --metrics-listen"))?))
 }
 
-/// Serves metrics until it cannot.
 async fn serve_metrics(listener: Option<Listener>, services: &Services) -> Result<(), String> {
     match listener {
         Some(listener) => metrics::serve(listener, services.clone()).await.map_err(|error| chain(&error)),
@@ -283,11 +279,11 @@ async fn serve_metrics(listener: Option<Listener>, services: &Services) -> Resul
     }
 }
 
-/// Serves clients and peers until it is asked to end, or cannot.
+/// Serves clients and peers until shutdown or an error.
 async fn serve(
     listener: Listener,
     services: &Services,
-    shutdown_asked: oneshot::Receiver<()>,
+    shutdown_requested: oneshot::Receiver<()>,
 ) -> Result<(), String> {
     let node = NodeServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let mut server = tonic::transport::Server::builder();
@@ -310,7 +306,7 @@ async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .add_service(node)
         .serve_with_incoming_shutdown(listener.incoming(), async {
-            let _ = shutdown_asked.await;
+            let _ = shutdown_requested.await;
         })
         .await
         .map_err(|error| chain(&error))
@@ -321,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_panics_is_exit_code_9_and_one_that_ends_as_asked_is_none() {
+    fn panicking_thread_is_fatal_with_exit_code_9_and_a_clean_exit_is_not() {
         let (sender, mut fatal) = mpsc::unbounded_channel();
         spawn("disk", sender.clone(), || panic!("a bug")).unwrap().join().unwrap();
         let panicked = fatal.try_recv().unwrap();

@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! Server configuration.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -10,39 +10,39 @@ use crate::machine::MachineOptions;
 use crate::security::Security;
 use crate::server::replica::SnapshotPolicy;
 
-/// What a node is started with.
+/// The configuration of a server.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
-    /// What Raft is told: who this node is, its first members, its intervals, and the bugs that are switched on everywhere.
+    /// The Raft configuration. Its `defects` apply to the whole server.
     pub raft: Config,
-    /// The addresses of all nodes, this one included: what peers connect to and clients are redirected to.
+    /// The addresses of all nodes, including this one. Used for peer links and client redirection.
     pub peers: BTreeMap<u64, String>,
-    /// Where it listens.
+    /// The address to listen on.
     pub listen: String,
-    /// This node does not begin the cluster: it waits to be added to one. Of `peers` only its own address is needed.
+    /// Whether to wait to be added to a cluster instead of founding one. `peers` then needs only this node.
     pub join: bool,
-    /// Where the log is.
+    /// The directory for the log and snapshots.
     pub data_dir: PathBuf,
-    /// Who says how wrong the clock is to run: see [`injected`](crate::server::clock::injected).
+    /// The command file for [`injected`](crate::server::clock::injected) clock faults.
     pub clock_file: Option<PathBuf>,
-    /// Whether the clock is the machine's wall clock, which others may set: [`Clock::start_wall`](crate::server::clock::Clock::start_wall).
+    /// Whether to use the wall clock: see [`Clock::start_wall`](crate::server::clock::Clock::start_wall).
     pub wall_clock: bool,
-    /// Whether it takes commands for its [`failpoints`](crate::server::failpoints).
+    /// Whether to enable [`failpoints`](crate::server::failpoints).
     pub failpoints: bool,
-    /// TLS and the token, for clients and peers.
+    /// Credentials for clients and peers.
     pub security: Security,
-    /// Where it serves metrics, if anywhere.
+    /// The address of the metrics endpoint, if any.
     pub metrics_listen: Option<String>,
-    /// The bounds of the state machine.
+    /// The limits of the state machine.
     pub machine: MachineOptions,
-    /// A new segment of the log is begun when the current one has reached this size.
+    /// Size at which a new log segment is started.
     pub segment_bytes: u64,
-    /// When a snapshot is taken.
+    /// The snapshot thresholds.
     pub snapshots: SnapshotPolicy,
 }
 
 impl ServerOptions {
-    /// The usual values for node `id` of the cluster at `peers`, which begins with them.
+    /// Returns the default options for node `id` of a cluster founded by `peers`.
     pub fn new(id: u64, peers: BTreeMap<u64, String>, data_dir: PathBuf) -> ServerOptions {
         let raft = Config {
             election_timeout_ms: 300,
@@ -75,16 +75,16 @@ impl ServerOptions {
         options.of_cluster(peers)
     }
 
-    /// The same, for a node of a cluster that begins with these nodes.
+    /// Sets `peers` as both the addresses and the initial members.
     #[must_use]
     pub fn of_cluster(mut self, peers: BTreeMap<u64, String>) -> ServerOptions {
         self.peers = peers;
-        self.begin_with(&self.peers.clone());
+        self.set_initial_members(&self.peers.clone());
         self
     }
 
-    /// Each of the first members has a vote. Where it is reached now says `peers`, if anything does.
-    pub(super) fn begin_with(&mut self, first: &BTreeMap<u64, String>) {
+    /// Makes `first` the initial voters. Addresses in `peers` override the recorded ones.
+    pub(super) fn set_initial_members(&mut self, first: &BTreeMap<u64, String>) {
         let address = |(id, then): (&u64, &String)| (NodeId(*id), self.peers.get(id).unwrap_or(then).clone());
         let voters = first.keys().copied().map(NodeId);
         self.raft.initial = Membership::of_voters(voters).with_addresses(first.iter().map(address));

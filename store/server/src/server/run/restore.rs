@@ -1,4 +1,4 @@
-//! What a node begins with: its log, its newest snapshot, and a replica made of both.
+//! Recovery of a node from its log and newest snapshot.
 
 use tracing::warn;
 
@@ -9,19 +9,20 @@ use crate::server::replica::Replica;
 use crate::snapshots::SnapshotStore;
 use crate::wal::{Wal, WalOptions};
 
-/// What is made of what was durable.
+/// The result of [`restore`].
 pub struct Restored {
-    /// The log, ready to be written to.
+    /// The log, open for writing.
     pub wal: Wal,
-    /// All that decides, at time 0 of its clock.
+    /// The replica, at time 0 of its clock.
     pub replica: Replica,
     /// The snapshot files.
     pub store: SnapshotStore,
-    /// How many entries the log holds.
+    /// Number of recovered log entries.
     pub entries: usize,
 }
 
-/// The log, the newest snapshot, and a replica that begins with both. The two disks are two hands on one directory.
+/// Recovers the log and the newest snapshot, and builds a replica from them. Both disks must refer to the same
+/// directory.
 pub fn restore(
     log_disk: Box<dyn Disk>,
     snapshot_disk: Box<dyn Disk>,
@@ -36,7 +37,7 @@ pub fn restore(
     let mut store = SnapshotStore::open(snapshot_disk, options.machine, config.defects)?;
     let mut recovered = opened.recovered;
     let found = store.find_newest(&recovered.entries)?;
-    for problem in &found.passed_over {
+    for problem in &found.skipped {
         warn!(event = "snapshot_passed_over", "{problem}");
     }
     let machine = match found.newest {

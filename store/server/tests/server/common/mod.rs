@@ -1,4 +1,4 @@
-//! A cluster within this process, on loopback addresses that the system chose.
+//! An in-process cluster on ephemeral loopback ports.
 
 pub mod process;
 
@@ -11,15 +11,15 @@ use labrys_store::raft::{Defects, Role};
 use labrys_store::server::{Server, ServerOptions};
 use tempfile::TempDir;
 
-/// Time within which everything that is waited for must happen; generous, since machines are slow at times.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for every wait; generous, for slow machines.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.unwrap().block_on(future)
 }
 
-/// A client of one node.
+/// Returns a client of one node.
 pub fn client(address: &str) -> StoreClient {
     StoreClient::connect(vec![address.to_owned()], 0, ClientOptions::default()).unwrap()
 }
@@ -29,9 +29,12 @@ pub async fn status(address: &str, digest_at_index: Option<u64>) -> Option<NodeS
     client.status(digest_at_index, Duration::from_secs(2)).await.ok()
 }
 
-/// Waits until the statuses of all nodes are as wanted, and gives them.
-pub async fn statuses_that(addresses: &[&String], wanted: impl Fn(&[NodeStatus]) -> bool) -> Vec<NodeStatus> {
-    let deadline = Instant::now() + PATIENCE;
+/// Waits until the statuses of all nodes satisfy `wanted`, and returns them.
+pub async fn wait_for_statuses(
+    addresses: &[&String],
+    wanted: impl Fn(&[NodeStatus]) -> bool,
+) -> Vec<NodeStatus> {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let mut statuses = Vec::new();
         for address in addresses {
@@ -40,19 +43,19 @@ pub async fn statuses_that(addresses: &[&String], wanted: impl Fn(&[NodeStatus])
         if statuses.len() == addresses.len() && wanted(&statuses) {
             return statuses;
         }
-        assert!(Instant::now() < deadline, "the nodes do not get there: {statuses:?}");
+        assert!(Instant::now() < deadline, "timed out waiting for the nodes: {statuses:?}");
         tokio::task::yield_now().await;
     }
 }
 
-/// Waits until one node leads and the others know it; gives its id and its term.
+/// Waits until all nodes agree on a leader, and returns its id and term.
 pub async fn leader_of(addresses: &[&String]) -> (u64, u64) {
     let agree = |statuses: &[NodeStatus]| {
         let leads = |status: &&NodeStatus| status.role == Role::Leader;
         let leader = statuses.iter().find(leads).map(|status| status.node);
         leader.is_some() && statuses.iter().all(|status| status.leader == leader)
     };
-    let statuses = statuses_that(addresses, agree).await;
+    let statuses = wait_for_statuses(addresses, agree).await;
     (statuses[0].leader.unwrap(), statuses[0].term)
 }
 
@@ -72,7 +75,7 @@ impl Cluster {
         Cluster::start_adjusted(count, move |options| options.raft.defects = defects)
     }
 
-    /// With other than the usual options.
+    /// Starts a cluster whose options are modified by `adjust`.
     pub fn start_adjusted(count: u64, adjust: impl Fn(&mut ServerOptions) + 'static) -> Cluster {
         let listeners: BTreeMap<u64, TcpListener> =
             (1..=count).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
@@ -104,9 +107,9 @@ impl Cluster {
         self.peers.extend(own);
     }
 
-    /// Starts a node again where it was. Its port may take a moment to be free.
+    /// Restarts a node on its old port, waiting for that to be free.
     pub fn restart(&mut self, id: u64) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match TcpListener::bind(&self.peers[&id]) {
                 Ok(listener) => return self.start_on(id, listener, self.peers.clone(), false),
@@ -118,7 +121,7 @@ impl Cluster {
         }
     }
 
-    /// Drops a node, which is as abrupt as a crash.
+    /// Drops a node, which simulates a crash.
     pub fn kill(&mut self, id: u64) {
         self.nodes.remove(&id);
     }
@@ -135,18 +138,19 @@ impl Cluster {
         self.nodes.keys().map(|id| &self.peers[id]).collect()
     }
 
-    /// Waits until one node leads and the others that run know it.
+    /// Waits until the running nodes agree on a leader.
     pub async fn leader(&self) -> u64 {
         leader_of(&self.running()).await.0
     }
 
-    /// Waits until all nodes that run have applied the same index, asserts that they came to the same, and gives their statuses.
+    /// Waits until the running nodes have applied the same index, asserts that their digests match, and returns their
+    /// statuses.
     pub async fn settled(&self) -> Vec<NodeStatus> {
         let are_equal = |statuses: &[NodeStatus]| {
             let applied = statuses[0].applied_index;
             statuses.iter().all(|status| (status.applied_index, status.last_index) == (applied, applied))
         };
-        let statuses = statuses_that(&self.running(), are_equal).await;
+        let statuses = wait_for_statuses(&self.running(), are_equal).await;
         assert!(statuses.iter().all(|status| status.digest == statuses[0].digest), "{statuses:?}");
         statuses
     }

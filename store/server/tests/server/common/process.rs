@@ -10,9 +10,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
-/// A command to which nothing is allowed.
+/// Returns a command without the store's environment variables.
 fn command(program: &str) -> Command {
     let mut command = Command::new(program);
     for variable in ["LABRYS_DEFECTS", "LABRYS_CLOCK_FAULTS", "LABRYS_FAILPOINTS", "LABRYS_LOG"] {
@@ -30,7 +30,7 @@ pub fn run(arguments: &[&str]) -> Output {
     binary().args(arguments).output().unwrap()
 }
 
-/// The one line on stderr, and the exit code.
+/// Runs a command that must fail, and returns its exit code and its one line on stderr.
 pub fn refused(arguments: &[&str]) -> (i32, String) {
     let output = run(arguments);
     let text = String::from_utf8(output.stderr).unwrap();
@@ -58,7 +58,7 @@ impl Node {
         Node::spawn(command)
     }
 
-    /// Starts the binary by `script`, a shell script in which `exec "$@"` becomes the node.
+    /// Starts the binary through the shell `script`, in which `"$@"` is the node's command line.
     pub fn start_in_shell(prefix: &[&str], script: &str, arguments: &[String]) -> Node {
         let words = [prefix, &["sh", "-c", script, "sh", env!("CARGO_BIN_EXE_labrys-store")]].concat();
         let mut command = command(words[0]);
@@ -82,12 +82,12 @@ impl Node {
 
     /// Waits for the line with this `event`.
     pub fn event(&self, event: &str) -> Value {
-        self.event_that(event, |_| true).1
+        self.event_matching(event, |_| true).1
     }
 
-    /// Waits for the line with this `event` that is as `wanted`; gives all lines up to it as well.
-    pub fn event_that(&self, event: &str, wanted: impl Fn(&Value) -> bool) -> (Vec<String>, Value) {
-        let deadline = Instant::now() + PATIENCE;
+    /// Waits for an `event` line that satisfies `wanted`. Returns all lines read, and that line.
+    pub fn event_matching(&self, event: &str, wanted: impl Fn(&Value) -> bool) -> (Vec<String>, Value) {
+        let deadline = Instant::now() + TIMEOUT;
         let mut lines = Vec::new();
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -105,7 +105,7 @@ impl Node {
         }
     }
 
-    /// Waits for the node to say why it ends; gives that and its exit code, which it says as well.
+    /// Waits for the `fatal` event and the exit, and returns the error and the exit code.
     pub fn fatal(&mut self) -> (String, i32) {
         let fatal = self.event("fatal");
         let code = self.child.wait().unwrap().code().unwrap();

@@ -1,4 +1,4 @@
-//! Three replicas in one thread, with a network that delivers at once and a disk that is always quick.
+//! Three replicas in one thread, with an instantaneous network and disk.
 
 use std::path::PathBuf;
 
@@ -17,9 +17,9 @@ mod time;
 struct Cluster {
     replicas: Vec<Replica>,
     now_ms: u64,
-    /// What each node's own clock is ahead.
+    /// The offset of each node's clock.
     ahead_ms: [u64; 3],
-    /// A node that sees no time pass.
+    /// A node that gets no ticks.
     paused: Option<usize>,
     cut: Vec<NodeId>,
     answers: BTreeMap<Token, Reply>,
@@ -106,7 +106,7 @@ impl Cluster {
         }
     }
 
-    /// The leader of the highest term among those not cut off.
+    /// Waits for a leader that is not partitioned, and returns its position.
     fn leader(&mut self) -> usize {
         for _ in 0..100 {
             let leads = |position: &usize| {
@@ -121,7 +121,7 @@ impl Cluster {
         panic!("no leader");
     }
 
-    /// What each has applied, and its digest there.
+    /// Returns each replica's applied index and digest.
     fn digests(&self) -> Vec<(LogIndex, Option<u64>)> {
         let machines = self.replicas.iter().map(Replica::machine);
         machines.map(|machine| (machine.applied(), machine.digest(machine.applied()))).collect()
@@ -158,7 +158,7 @@ fn get() -> ClientRequest {
     ClientRequest::Read(Query::Get { key: Bytes::from_static(b"x"), revision: None }, ReadMode::ReadIndex)
 }
 
-/// Whether a reply is the outcome of a step, and that one.
+/// Returns whether `reply` is the result `expected` of a single step.
 fn is(reply: &Reply, expected: &StepResult) -> bool {
     matches!(reply, Reply::Ok(Success::Written(Written { done: Done::Step(result), .. })) if result == expected)
 }
@@ -248,7 +248,7 @@ fn of_two_swaps_of_the_same_value_one_succeeds() {
 }
 
 #[test]
-fn with_unacked_batch_reorder_each_is_told_the_other_s_outcome() {
+fn with_unacked_batch_reorder_two_clients_get_each_others_outcome() {
     let [first, second] = swap_twice(Defects::NONE.with(Defect::UnackedBatchReorder));
     assert!(is(&first, &StepResult::NotSwapped { actual: Some(Bytes::from_static(b"1")) }), "{first:?}");
     assert!(is(&second, &StepResult::Swapped), "{second:?}");
@@ -282,7 +282,7 @@ fn with_follower_read_a_follower_that_is_behind_answers_with_an_old_value() {
     assert_eq!(value_of(cluster.answers[&token].clone()), Some(Bytes::from_static(b"old")));
 }
 
-/// A state machine that has applied this many entries, as a snapshot that was received would bring it.
+/// Returns the event for a received snapshot of `entries` entries.
 fn received(entries: u64) -> SnapshotEvent {
     let mut machine = Machine::new(MachineOptions::default(), Defects::NONE);
     for index in 1..=entries {
@@ -292,9 +292,9 @@ fn received(entries: u64) -> SnapshotEvent {
     SnapshotEvent::Received(Snapshot { point, length_bytes: 10, checksum: 0 }, Box::new(machine))
 }
 
-/// Two leaders in succession have each sent one, and both become durable before the replica looks.
+/// Two successive leaders each sent a snapshot, and both become durable before the replica's next step.
 #[test]
-fn two_snapshots_that_arrive_together_are_both_taken_over() {
+fn two_snapshots_in_one_batch_are_both_installed() {
     let mut replica = replica(1, members(), Defects::NONE);
     let mut outputs = Vec::new();
     let tick = ReplicaInput::Tick { now_ms: 1 };
@@ -314,9 +314,9 @@ fn taken(outputs: &[ReplicaOutput]) -> bool {
     outputs.iter().any(|output| matches!(output, ReplicaOutput::Snapshot(SnapshotJob::Take { .. })))
 }
 
-/// A node that joins does not know the configuration of what precedes its own addition, and can take no snapshot of it.
+/// A joining node cannot take a snapshot until it has applied a configuration.
 #[test]
-fn a_snapshot_that_cannot_be_taken_when_it_is_asked_for_is_taken_as_soon_as_it_can() {
+fn requested_snapshot_is_deferred_until_it_is_possible() {
     let mut replica = replica(4, Membership::default(), Defects::NONE);
     let mut append = |index: u64, payload| {
         let body = MessageBody::Append {
@@ -334,7 +334,7 @@ fn a_snapshot_that_cannot_be_taken_when_it_is_asked_for_is_taken_as_soon_as_it_c
             _ => None,
         });
         replica.handle(persisted, &mut outputs);
-        (replica.ask_for_snapshot(), taken(&outputs))
+        (replica.request_snapshot(), taken(&outputs))
     };
     let grown = Membership::of_voters([NodeId(1), NodeId(4)]);
     assert_eq!(append(1, Payload::Noop), (LogIndex(1), false));
@@ -342,7 +342,7 @@ fn a_snapshot_that_cannot_be_taken_when_it_is_asked_for_is_taken_as_soon_as_it_c
 }
 
 #[test]
-fn a_snapshot_of_ones_own_that_is_damaged_is_replaced_as_soon_as_there_is_a_newer_state() {
+fn unreadable_local_snapshot_is_replaced_once_there_is_newer_state() {
     let mut cluster = Cluster::new(Defects::NONE);
     let leader = cluster.leader();
     let mut outputs = Vec::new();

@@ -1,4 +1,4 @@
-//! Log time and leases over leaders that come and go, and the defects of a leader that has lost its place.
+//! Log time and leases across leader changes, and the defects of deposed leaders.
 
 use proptest::prelude::*;
 
@@ -7,7 +7,7 @@ use super::*;
 const TTL_MS: u64 = 1000;
 
 impl Cluster {
-    /// Carries out a write wherever the leader is, as often as it takes; every try is a session of its own.
+    /// Retries a write at the current leader until it succeeds. Each attempt uses a new session.
     fn write(&mut self, operation: Operation) -> Done {
         for _ in 0..50 {
             let leader = self.leader();
@@ -32,7 +32,7 @@ impl Cluster {
         self.cut = vec![NodeId(position as u64 + 1)];
     }
 
-    /// On how many replicas a lease exists, which is the only one.
+    /// Counts the replicas that have `lease`, which must be the only lease.
     fn holders(&self, lease: LeaseId) -> usize {
         let has = |replica: &&Replica| replica.machine.next_expiry().is_some_and(|(_, first)| first == lease);
         self.replicas.iter().filter(has).count()
@@ -40,31 +40,31 @@ impl Cluster {
 }
 
 #[derive(Clone, Debug)]
-enum Happening {
+enum Event {
     Pass(u64),
     CutLeader,
     Heal,
     Write,
 }
 
-fn happening() -> impl Strategy<Value = Happening> {
+fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
-        3 => (1..30u64).prop_map(|steps| Happening::Pass(steps * 5)),
-        1 => Just(Happening::CutLeader),
-        1 => Just(Happening::Heal),
-        1 => Just(Happening::Write),
+        3 => (1..30u64).prop_map(|steps| Event::Pass(steps * 5)),
+        1 => Just(Event::CutLeader),
+        1 => Just(Event::Heal),
+        1 => Just(Event::Write),
     ]
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(crate::machine::tests::properties::cases() / 10))]
 
-    /// Whatever leads, and however far the nodes' clocks are apart: a lease lasts at least its time in real time, since the
-    /// moment when it was asked for; and it ends on all nodes when the cluster is whole, though nobody writes.
+    /// For any leader changes and clock offsets, a lease lasts at least its TTL in real time from its request. It
+    /// expires on all nodes once the cluster is healed, even without writes.
     #[test]
-    fn no_lease_ends_early_and_each_ends(
+    fn leases_never_expire_early_and_always_expire(
         ahead_ms in prop::array::uniform3(0..1_000_000u64),
-        happenings in prop::collection::vec(happening(), 0..12),
+        events in prop::collection::vec(event(), 0..12),
     ) {
         let mut cluster = Cluster::new(Defects::NONE);
         cluster.ahead_ms = ahead_ms;
@@ -72,15 +72,15 @@ proptest! {
         let asked_ms = cluster.now_ms;
         let lease = cluster.grant(TTL_MS);
         cluster.pass(50);
-        for happening in happenings {
-            match happening {
-                Happening::Pass(duration_ms) => cluster.pass(duration_ms),
-                Happening::CutLeader => {
+        for event in events {
+            match event {
+                Event::Pass(duration_ms) => cluster.pass(duration_ms),
+                Event::CutLeader => {
                     let leader = cluster.leader();
                     cluster.cut_off(leader);
                 }
-                Happening::Heal => cluster.cut.clear(),
-                Happening::Write => drop(cluster.write(Operation::put("x", "1"))),
+                Event::Heal => cluster.cut.clear(),
+                Event::Write => drop(cluster.write(Operation::put("x", "1"))),
             }
             if cluster.now_ms < asked_ms + TTL_MS {
                 prop_assert_eq!(cluster.holders(lease), 3, "at {} ms of {}", cluster.now_ms - asked_ms, TTL_MS);
@@ -101,9 +101,9 @@ proptest! {
     }
 }
 
-/// A leader sleeps for longer than a lease lasts, which is renewed under the next one all the while; then it leads again.
-/// Whether the lease is still there.
-fn outlives_the_old_leader_s_return(defects: Defects) -> bool {
+/// Pauses the leader for longer than a lease's TTL while its successor renews the lease, then makes it leader again.
+/// Returns whether the lease survived.
+fn survives_return_of_old_leader(defects: Defects) -> bool {
     let mut cluster = Cluster::new(defects);
     let old = cluster.leader();
     let lease = cluster.grant(5000);
@@ -116,7 +116,7 @@ fn outlives_the_old_leader_s_return(defects: Defects) -> bool {
     cluster.paused = None;
     cluster.pass(5);
     cluster.cut.clear();
-    // Whoever leads is cut off until the old one does; this takes no longer than the lease lasts.
+    // Partition each leader until the old one wins, which takes less than the TTL.
     cluster.write(Operation::RenewLease { lease });
     let renewed_ms = cluster.now_ms;
     while cluster.leader() != old {
@@ -133,12 +133,12 @@ fn outlives_the_old_leader_s_return(defects: Defects) -> bool {
 }
 
 #[test]
-fn with_lease_revoked_by_old_leader_a_lease_ends_that_was_renewed() {
-    assert!(outlives_the_old_leader_s_return(Defects::NONE));
-    assert!(!outlives_the_old_leader_s_return(Defects::NONE.with(Defect::LeaseRevokedByOldLeader)));
+fn with_lease_revoked_by_old_leader_a_renewed_lease_is_revoked() {
+    assert!(survives_return_of_old_leader(Defects::NONE));
+    assert!(!survives_return_of_old_leader(Defects::NONE.with(Defect::LeaseRevokedByOldLeader)));
 }
 
-/// Whether a leader says of a write that waited when it stepped down that it never takes effect.
+/// Returns whether a leader that steps down claims that a pending write will never take effect.
 fn stepdown(defects: Defects) -> bool {
     let mut cluster = Cluster::new(defects);
     let leader = cluster.leader();
@@ -152,12 +152,12 @@ fn stepdown(defects: Defects) -> bool {
 }
 
 #[test]
-fn with_stepdown_keeps_pending_a_deposed_leader_claims_to_know_the_end_of_what_it_proposed() {
+fn with_stepdown_keeps_pending_a_deposed_leader_fails_its_proposals_definitely() {
     assert!(!stepdown(Defects::NONE));
     assert!(stepdown(Defects::NONE.with(Defect::StepdownKeepsPending)));
 }
 
-/// What a leader that is cut off shows of its own proposal, and what its successor has in its place.
+/// Returns what a partitioned leader reads after its own uncommitted write, and what its successor reads.
 fn uncommitted(defects: Defects) -> (Option<Option<Bytes>>, Option<Bytes>) {
     let mut cluster = Cluster::new(defects);
     let leader = cluster.leader();
@@ -190,7 +190,7 @@ fn the_leader_proposes_one_tick_at_a_time_and_none_without_a_lease_that_is_due()
     // Its tick cannot be committed for a while.
     cluster.pass(TTL_MS - 580);
     cluster.cut = followers;
-    cluster.now_ms += 60; // It was answered less than a heartbeat ago, and is silent for less than an election timeout.
+    cluster.now_ms += 60; // Stays within the election timeout, so the leader does not step down.
     cluster.pass(15);
     assert_eq!(cluster.replicas[leader].raft().status().last_index, LogIndex(before.0 + 1));
 }
