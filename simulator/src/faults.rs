@@ -321,7 +321,7 @@ impl World {
                 let Some(corrupted) = self.corrupt(node, fault) else { return };
                 let mut others = self.nemesis.corrupted.iter().filter(|((_, other), _)| *other == node);
                 if others.any(|(_, other)| corrupted.overlaps(other)) {
-                    return self.nodes[node].disk.put_right(&corrupted);
+                    return self.nodes[node].disk.repair(&corrupted);
                 }
                 self.nemesis.corrupted.insert((id, node), corrupted);
                 self.oracles.durability.disk_corrupted(node);
@@ -424,7 +424,7 @@ impl World {
                     DiskFault::SlowSyncMs(_) => machine.slow_sync_ns = 0,
                     fault if fault.is_corruption() => {
                         if let Some(corrupted) = self.nemesis.corrupted.remove(&(id, node)) {
-                            machine.disk.put_right(&corrupted);
+                            machine.disk.repair(&corrupted);
                         }
                     }
                     _ => {

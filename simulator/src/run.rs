@@ -120,7 +120,8 @@ fn store_options(config: &TestConfig) -> Result<ServerOptions, ConfigError> {
     }
     reference_store::ReferenceStore.check(config)?;
     let mut options = parsed_options(config)?;
-    options = options.of_cluster((1..=config.nodes as u64).map(|id| (id, address_of(NodeId(id)))).collect());
+    options = options
+        .with_initial_members((1..=config.nodes as u64).map(|id| (id, address_of(NodeId(id)))).collect());
     options.raft.defects = defects(config)?;
     if config.simulation.randomize_store {
         randomize_store(&mut options, config);

@@ -386,7 +386,7 @@ impl World {
                 }
                 let process = self.nodes[node].process.as_mut();
                 if let Some(requester) = process.and_then(|process| process.waiting.remove(&token)) {
-                    self.answer(node, requester, if is_valid { reply } else { Reply::lease_is_over() });
+                    self.answer(node, requester, if is_valid { reply } else { Reply::lease_expired() });
                 }
             }
             ReplicaOutput::RoleChanged { term, role, .. } => {

@@ -284,10 +284,7 @@ mod tests {
                 &at_failpoint("lunch", "exit"),
                 "--faults: at: unknown failpoint `lunch`; failpoints: before-intake, ",
             ),
-            (
-                &at_failpoint("before-step", "sleep"),
-                "--faults: action: `sleep` is not a failpoint action",
-            ),
+            (&at_failpoint("before-step", "sleep"), "--faults: action: `sleep` is not a failpoint action"),
         ] {
             let problem = of(text).err().map(|error| error.to_string()).unwrap_or_default();
             assert!(problem.starts_with(expected), "{text}: {problem}");

@@ -3,7 +3,7 @@
 use labrys_store::client::Success;
 use labrys_store::client::logic::Request;
 use labrys_store::machine::{
-    Body, ChangeBatch, Command, Machine, MachineOptions, Outcome as Applied, Placement, SessionId, Stamped,
+    Body, ChangeBatch, Command, Machine, MachineOptions, Outcome as Applied, SessionId, Stamped, WriteId,
 };
 use labrys_store::raft::{Defects, Entry, Payload, Term};
 use labrys_workloads::{Op, Outcome};
@@ -30,9 +30,8 @@ impl Store {
             other => panic!("unsupported request: {other:?}"),
         };
         let index = self.machine.applied().next();
-        let placement =
-            Placement { session: SessionId(u128::from(index.0)), sequence: 1, established: false };
-        let body = Body::Client(Command { placement, operation });
+        let write_id = WriteId { session: SessionId(u128::from(index.0)), sequence: 1, established: false };
+        let body = Body::Client(Command { write_id, operation });
         let command = Stamped { time_ms: 0, body }.encode().expect("a command");
         let entry = Entry { index, term: Term(1), payload: Payload::Command(command) };
         match self.machine.apply(&entry) {

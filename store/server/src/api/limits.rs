@@ -86,11 +86,11 @@ pub fn check(request: &ClientRequest) -> Result<(), Reply> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::{Command, Placement, SessionId, Step, Transaction};
+    use crate::machine::{Command, SessionId, Step, Transaction, WriteId};
 
     fn is_accepted(operation: Operation) -> bool {
-        let placement = Placement { session: SessionId(7), sequence: 1, established: true };
-        check(&ClientRequest::Write(Command { placement, operation })).is_ok()
+        let write_id = WriteId { session: SessionId(7), sequence: 1, established: true };
+        check(&ClientRequest::Write(Command { write_id, operation })).is_ok()
     }
 
     #[test]

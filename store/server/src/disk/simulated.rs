@@ -135,7 +135,7 @@ impl Damage {
         Some(Damage { offset: first, was: before[first..=last].to_vec(), is: after[first..=last].to_vec() })
     }
 
-    fn put_right(&self, view: &mut Vec<u8>) {
+    fn repair(&self, view: &mut Vec<u8>) {
         let end = self.offset + self.is.len();
         if self.is.is_empty() && view.len() == self.offset {
             view.extend_from_slice(&self.was);
@@ -351,14 +351,14 @@ impl SimulatedDisk {
     }
 
     /// Undoes a corruption, unless its bytes have since been overwritten.
-    pub fn put_right(&self, corrupted: &Corrupted) {
+    pub fn repair(&self, corrupted: &Corrupted) {
         let mut state = self.state();
         let Some(file) = state.files.get_mut(&corrupted.file) else { return };
         for (view, damage) in
             [(&mut file.volatile, &corrupted.volatile), (&mut file.durable, &corrupted.durable)]
         {
             if let Some(damage) = damage {
-                damage.put_right(view);
+                damage.repair(view);
             }
         }
     }
@@ -589,14 +589,14 @@ mod tests {
             [|bytes| bytes[7] ^= 4, |bytes| bytes.swap(3, 150), |bytes| bytes.truncate(9)];
         for corrupt in corruptions {
             let (disk, found) = corrupted(corrupt);
-            disk.put_right(&found);
+            disk.repair(&found);
             assert_eq!(disk.read("a").unwrap(), content);
             disk.lose_power(&mut |_| 0);
             assert_eq!(disk.read("a").unwrap(), content, "durably");
             let (mut disk, found) = corrupted(corrupt);
             disk.truncate("a", 0).unwrap();
             disk.append("a", &[9; 50]).unwrap();
-            disk.put_right(&found);
+            disk.repair(&found);
             assert_eq!(disk.read("a").unwrap(), [9; 50]);
         }
         let (disk, first) = corrupted(|bytes| bytes.swap(3, 150));

@@ -35,7 +35,7 @@ impl fmt::Display for SessionId {
 
 /// The session and sequence number of a write, used for deduplication. See [`super::sessions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Placement {
+pub struct WriteId {
     /// The session.
     pub session: SessionId,
     /// Numbers the session's operations from 1. A retry reuses its number.
@@ -69,7 +69,7 @@ pub enum Body {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// Its session and sequence number.
-    pub placement: Placement,
+    pub write_id: WriteId,
     /// The operation to execute.
     pub operation: Operation,
 }

@@ -32,8 +32,8 @@ use bytes::Bytes;
 use labrys_raft::{Defects, Entry, LogIndex, Payload};
 
 pub use command::{
-    Body, Command, Commit, Condition, Isolation, LeaseId, LockToken, Operand, Operation, Placement,
-    RangeQuery, ReadItem, Relation, Revision, SessionId, Stamped, Step, Transaction,
+    Body, Command, Commit, Condition, Isolation, LeaseId, LockToken, Operand, Operation, RangeQuery,
+    ReadItem, Relation, Revision, SessionId, Stamped, Step, Transaction, WriteId,
 };
 pub use keys::{Change, RevisionChanges};
 pub(crate) use outcome::RECORD_BYTES;

@@ -38,7 +38,7 @@ use imbl::{OrdMap, OrdSet};
 use labrys_raft::LogIndex;
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, Placement, SessionId};
+use super::{Outcome, SessionId, WriteId};
 
 /// The state of a session. Part of the snapshot format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,28 +77,28 @@ impl Sessions {
     /// be executed, after making room for its session if that is new.
     pub(super) fn deduplicate(
         &mut self,
-        placement: &Placement,
+        write_id: &WriteId,
         limits: &SessionLimits,
         now_ms: u64,
     ) -> Option<Outcome> {
-        match self.by_id.get(&placement.session) {
-            Some(session) => match placement.sequence.cmp(&session.sequence) {
+        match self.by_id.get(&write_id.session) {
+            Some(session) => match write_id.sequence.cmp(&session.sequence) {
                 Ordering::Greater => None,
                 Ordering::Equal => Some(session.outcome.clone()),
                 Ordering::Less => Some(Outcome::SequencePassed),
             },
-            None if placement.established => Some(Outcome::SessionExpired),
+            None if write_id.established => Some(Outcome::SessionExpired),
             None => (!self.make_room(limits, now_ms)).then_some(Outcome::TooManySessions),
         }
     }
 
     /// Stores the outcome of a write executed at `index` and log time `now_ms`.
-    pub(super) fn record(&mut self, placement: &Placement, outcome: Outcome, index: LogIndex, now_ms: u64) {
-        let before = self.remove(placement.session);
-        let established = placement.established || before.is_some_and(|session| session.established);
-        let sequence = placement.sequence;
+    pub(super) fn record(&mut self, write_id: &WriteId, outcome: Outcome, index: LogIndex, now_ms: u64) {
+        let before = self.remove(write_id.session);
+        let established = write_id.established || before.is_some_and(|session| session.established);
+        let sequence = write_id.sequence;
         self.restore(
-            placement.session,
+            write_id.session,
             Session { sequence, outcome, used: index, used_ms: now_ms, established },
         );
     }

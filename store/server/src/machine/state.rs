@@ -81,13 +81,13 @@ impl State {
     fn execute_once(&mut self, command: Command, index: LogIndex, setting: &Setting) -> Outcome {
         let now_ms = self.clock_ms(setting, Defect::DedupExpiryClock);
         let remembers = setting.context.proposed_here || !setting.defects.has(Defect::DedupNotReplicated);
-        match self.sessions.deduplicate(&command.placement, &setting.options.sessions, now_ms) {
+        match self.sessions.deduplicate(&command.write_id, &setting.options.sessions, now_ms) {
             None => {}
             Some(Outcome::Done(_)) if setting.defects.has(Defect::NoRequestDeduplication) => {}
             Some(Outcome::SessionExpired) if setting.defects.has(Defect::DedupNotReplicated) => {}
             // A retry gets the original outcome and changes nothing (thesis 6.3).
             Some(outcome @ Outcome::Done(_)) => {
-                self.sessions.touch(command.placement.session, index, now_ms);
+                self.sessions.touch(command.write_id.session, index, now_ms);
                 return outcome;
             }
             Some(refused) => return refused,
@@ -95,7 +95,7 @@ impl State {
         let done = self.execute(command.operation, setting);
         let outcome = Outcome::Done(Written { index, revision: self.keys.revision(), done });
         if remembers {
-            self.sessions.record(&command.placement, outcome.clone(), index, now_ms);
+            self.sessions.record(&command.write_id, outcome.clone(), index, now_ms);
             self.sessions.expire(&setting.options.sessions, now_ms);
         }
         outcome

@@ -11,7 +11,7 @@ use labrys_store::api::limits::{MAX_MESSAGE_BYTES, MAX_REQUEST_BYTES};
 use labrys_store::api::node_client::NodeClient;
 use labrys_store::client::AttemptError;
 use labrys_store::client::logic::Reply;
-use labrys_store::machine::{Command, Operation, Placement, SessionId};
+use labrys_store::machine::{Command, Operation, SessionId, WriteId};
 use labrys_store::raft::NodeId;
 use labrys_store::server::ClientRequest;
 use tonic::transport::Channel;
@@ -23,9 +23,9 @@ async fn put(
     value_bytes: usize,
     timeout_ms: u64,
 ) -> Result<Reply, tonic::Status> {
-    let placement = Placement { session: SessionId(number.into()), sequence: 1, established: false };
+    let write_id = WriteId { session: SessionId(number.into()), sequence: 1, established: false };
     let operation = Operation::put(format!("{number}"), vec![7; value_bytes]);
-    let request = ClientRequest::Write(Command { placement, operation });
+    let request = ClientRequest::Write(Command { write_id, operation });
     let reply = NodeClient::new(channel).ask(TimedRequest { request, timeout_ms }).await?;
     Ok(reply.into_inner())
 }

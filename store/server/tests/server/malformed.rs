@@ -9,7 +9,7 @@ use crate::common::process::{Node, free_address, single};
 use crate::common::{TIMEOUT, client};
 use bytes::Bytes;
 use labrys_store::api::{Postcard, TimedRequest};
-use labrys_store::machine::{Command, Operation, Placement, SessionId, Step, Transaction};
+use labrys_store::machine::{Command, Operation, SessionId, Step, Transaction, WriteId};
 use labrys_store::server::ClientRequest;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -104,8 +104,8 @@ fn arbitrary_bytes_neither_crash_a_node_nor_exhaust_its_memory() {
     // Each step is two bytes encoded, and about a hundred decoded.
     let then = vec![Step::Get { key: Bytes::new() }; 1_000_000];
     let operation = Operation::Transaction(Transaction { then, ..Transaction::default() });
-    let placement = Placement { session: SessionId(1), sequence: 1, established: false };
-    let request = ClientRequest::Write(Command { placement, operation });
+    let write_id = WriteId { session: SessionId(1), sequence: 1, established: false };
+    let request = ClientRequest::Write(Command { write_id, operation });
     let request = postcard::to_stdvec(&TimedRequest { request, timeout_ms: 1000 }).unwrap();
     runtime.block_on(call(&mut grpc, "Ask", request));
     runtime.block_on(async {

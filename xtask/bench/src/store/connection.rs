@@ -8,7 +8,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use labrys_store::api::{TimedRequest, node_client::NodeClient};
 use labrys_store::client::logic::Reply;
-use labrys_store::machine::{Command, Operation, Placement, Query, SessionId};
+use labrys_store::machine::{Command, Operation, Query, SessionId, WriteId};
 use labrys_store::raft::ReadMode;
 use labrys_store::server::ClientRequest;
 use labrys_systems::etcd;
@@ -19,7 +19,7 @@ use super::system::System;
 /// A client's connection.
 pub(super) enum Connection {
     /// To a node of the reference store, and the client's place in its session.
-    Store(NodeClient<Channel>, Placement),
+    Store(NodeClient<Channel>, WriteId),
     /// To a node of etcd.
     Etcd(etcd::Client),
 }
@@ -30,8 +30,8 @@ impl Connection {
         let channel = channel(address).await?;
         Ok(match system {
             System::LabrysStore => {
-                let placement = Placement { session: SessionId(client), sequence: 0, established: false };
-                Connection::Store(NodeClient::new(channel), placement)
+                let write_id = WriteId { session: SessionId(client), sequence: 0, established: false };
+                Connection::Store(NodeClient::new(channel), write_id)
             }
             System::Etcd => Connection::Etcd(etcd::Client::new(channel)),
         })
@@ -40,10 +40,10 @@ impl Connection {
     /// A replicated, durable write.
     pub async fn put(&mut self, key: Bytes, value: Bytes) -> anyhow::Result<()> {
         match self {
-            Connection::Store(client, placement) => {
-                placement.established = placement.sequence > 0;
-                placement.sequence += 1;
-                let command = Command { placement: *placement, operation: Operation::put(key, value) };
+            Connection::Store(client, write_id) => {
+                write_id.established = write_id.sequence > 0;
+                write_id.sequence += 1;
+                let command = Command { write_id: *write_id, operation: Operation::put(key, value) };
                 ask(client, ClientRequest::Write(command)).await
             }
             Connection::Etcd(client) => {

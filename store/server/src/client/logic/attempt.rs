@@ -136,7 +136,7 @@ impl Reply {
     }
 
     /// Returns the failure of a read whose lease expired before the reply was ready.
-    pub fn lease_is_over() -> Reply {
+    pub fn lease_expired() -> Reply {
         Reply::failed(AttemptError::LeaseOver, "the lease was over when the answer was there")
     }
 

@@ -1,7 +1,7 @@
 //! The client as a state machine without I/O. Operations, replies and ticks go in; attempts and one completion come
 //! out. Both the tonic transport and the simulator drive it.
 //!
-//! - It runs one operation at a time, with sequential attempts. All attempts of a write carry the same [`Placement`].
+//! - It runs one operation at a time, with sequential attempts. All attempts of a write carry the same [`WriteId`].
 //!   Membership changes and transfers have none, so they are not retried after an indefinite error.
 //! - Every attempt has a unique [`RequestId`]. Replies with any other id are ignored.
 //! - A timed-out attempt closes its connection ([`Action::Abandon`]), so that no late reply arrives on it.
@@ -17,7 +17,7 @@ mod tests;
 use labrys_raft::ReadMode;
 
 use super::errors::{AttemptError, ClientError};
-use crate::machine::{Command, Placement, SessionId};
+use crate::machine::{Command, SessionId, WriteId};
 use crate::security::Security;
 use crate::server::ClientRequest;
 
@@ -225,8 +225,8 @@ impl ClientLogic {
             Request::Write(operation) => {
                 self.retried_writes += u64::from(running.in_doubt);
                 let (session, sequence, established) = (self.session, running.sequence, self.established);
-                let placement = Placement { session, sequence, established };
-                ClientRequest::Write(Command { placement, operation: operation.clone() })
+                let write_id = WriteId { session, sequence, established };
+                ClientRequest::Write(Command { write_id, operation: operation.clone() })
             }
             Request::Change(change) => ClientRequest::Change(change.clone()),
             Request::Transfer(target) => ClientRequest::Transfer(*target),

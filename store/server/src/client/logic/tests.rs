@@ -100,9 +100,9 @@ impl Driver {
     }
 }
 
-fn placement(attempt: &Attempt) -> Placement {
+fn write_id(attempt: &Attempt) -> WriteId {
     match &attempt.body {
-        ClientRequest::Write(command) => command.placement,
+        ClientRequest::Write(command) => command.write_id,
         other => panic!("not a write: {other:?}"),
     }
 }
@@ -172,12 +172,12 @@ fn retries_of_a_write_keep_the_sequence_number_and_change_the_request_id() {
     let first = driver.begin(put());
     driver.fail(&first, AttemptError::ConnectionLost);
     let second = driver.next_attempt();
-    assert_eq!(placement(&first), placement(&second));
+    assert_eq!(write_id(&first), write_id(&second));
     assert_ne!(first.request, second.request);
     assert_eq!(second.node, 2, "the next in line");
     driver.answer(&second, Reply::Ok(put_at(1)));
     driver.actions.clear();
-    let next = placement(&driver.begin(put()));
+    let next = write_id(&driver.begin(put()));
     assert_eq!((next.session, next.sequence, next.established), (SessionId(7), 2, true));
 }
 
@@ -187,7 +187,7 @@ fn an_answer_that_does_not_come_from_the_log_does_not_establish_the_session() {
     let first = driver.begin(put());
     driver.answer(&first, Reply::Ok(put_at(0)));
     driver.actions.clear();
-    assert!(!placement(&driver.begin(put())).established);
+    assert!(!write_id(&driver.begin(put())).established);
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn expired_session_is_replaced_for_later_operations() {
     driver.fail(&attempt, AttemptError::SessionExpired);
     assert!(driver.completion().unwrap().unwrap_err().definite);
     driver.actions.clear();
-    let next = placement(&driver.begin(put()));
+    let next = write_id(&driver.begin(put()));
     assert_ne!(next.session, SessionId(7));
     assert!(!next.established);
     assert_eq!(next.sequence, 2, "numbers go on, whatever the session");
@@ -299,11 +299,11 @@ fn expired_session_is_replaced_for_later_operations() {
 #[test]
 fn cancelled_operation_abandons_its_connection_and_sequence_number() {
     let mut driver = Driver::new();
-    let first = placement(&driver.begin(put()));
+    let first = write_id(&driver.begin(put()));
     driver.logic.begin(0, put(), 5000, &mut driver.actions);
     assert!(driver.actions.contains(&Action::Abandon { node: 1 }));
     let second = driver.next_attempt();
-    assert!(placement(&second).sequence > first.sequence);
+    assert!(write_id(&second).sequence > first.sequence);
 }
 
 proptest! {

@@ -53,8 +53,8 @@ impl Driver {
     }
 
     fn run(&mut self, session: u128, sequence: u64, established: bool, operation: Operation) -> Outcome {
-        let placement = Placement { session: SessionId(session), sequence, established };
-        self.body(Body::Client(Command { placement, operation })).unwrap()
+        let write_id = WriteId { session: SessionId(session), sequence, established };
+        self.body(Body::Client(Command { write_id, operation })).unwrap()
     }
 
     /// Executes a new operation in session 0 and returns its result.

@@ -290,7 +290,7 @@ impl NodeLoop {
                     let reply = self.apply_reply_failpoint(reply);
                     // Check the lease after the read: the process may have been paused since the last tick.
                     let is_valid = self.now_ms() < valid_until_ms;
-                    self.answer(token, if is_valid { reply } else { Reply::lease_is_over() });
+                    self.answer(token, if is_valid { reply } else { Reply::lease_expired() });
                 }
                 ReplicaOutput::Answer { token, reply } => {
                     let reply = self.apply_reply_failpoint(reply);

@@ -72,12 +72,12 @@ impl ServerOptions {
             segment_bytes: 64 * 1024 * 1024,
             snapshots: SnapshotPolicy::default(),
         };
-        options.of_cluster(peers)
+        options.with_initial_members(peers)
     }
 
     /// Sets `peers` as both the addresses and the initial members.
     #[must_use]
-    pub fn of_cluster(mut self, peers: BTreeMap<u64, String>) -> ServerOptions {
+    pub fn with_initial_members(mut self, peers: BTreeMap<u64, String>) -> ServerOptions {
         self.peers = peers;
         self.set_initial_members(&self.peers.clone());
         self

@@ -9,7 +9,7 @@ use labrys_raft::{
 };
 
 use super::*;
-use crate::machine::{Done, Found, MachineOptions, Placement, Reading, SessionId, StepResult, Written};
+use crate::machine::{Done, Found, MachineOptions, Reading, SessionId, StepResult, WriteId, Written};
 use crate::server::ServerOptions;
 
 mod time;
@@ -142,8 +142,8 @@ impl Cluster {
 }
 
 fn write(session: u128, operation: Operation) -> ClientRequest {
-    let placement = Placement { session: SessionId(session), sequence: 1, established: false };
-    ClientRequest::Write(Command { placement, operation })
+    let write_id = WriteId { session: SessionId(session), sequence: 1, established: false };
+    ClientRequest::Write(Command { write_id, operation })
 }
 
 fn put(session: u128, value: &'static str) -> ClientRequest {
