@@ -1,32 +1,31 @@
-//! The protocol of PostgreSQL, version 3, with simple queries: clients of registers.
+//! Register client for PostgreSQL and compatible systems, over the simple query protocol.
 //!
 //! | f | statement | `ok` with | `fail` with `precondition-failed` if |
 //! | --- | --- | --- | --- |
-//! | `read` | `SELECT` | the value; nil without a row | never |
+//! | `read` | `SELECT` | the value; nil if there is no row | never |
 //! | `write` | `INSERT … ON CONFLICT … DO UPDATE` | the argument | never |
 //! | `cas` | `UPDATE … WHERE value = …` | the argument | no row was changed |
 //!
-//! Other statements can be set, also several with `;` between them. The usual ones need the table
-//! `registers (key bigint PRIMARY KEY, value bigint)`. Which errors are `fail`: `is_definite`.
+//! The default statements need the table `registers (key bigint PRIMARY KEY, value bigint)`. Each can be replaced by one or more statements
+//! separated by `;`. `is_definite` lists the errors that are `fail`.
+
+use std::pin::pin;
 
 use async_trait::async_trait;
 use labrys_harness::system::Variables;
 use labrys_history::Value;
-use labrys_workloads::clients::is_silent;
 use labrys_workloads::register::RegisterOp;
 use serde::Deserialize;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio_postgres::{Client, Config, Error, NoTls, SimpleQueryMessage};
+use tokio_stream::StreamExt as _;
 
-use crate::registers::{MAX_REPLY_BYTES, RegisterProtocol, Response, decode, tcp};
+use crate::registers::{RegisterProtocol, Response, decode, tcp};
 
 pub const NAME: &str = "postgresql";
 
-/// Version 3.0 of the protocol, as a node expects it.
-const VERSION: u32 = 3 << 16;
-
-/// The statements whose tags say how many rows they have changed: `INSERT 0 1`, `UPDATE 1`.
-const CHANGES: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
+/// Statements whose row count is the number of rows that they changed.
+const MUTATIONS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
@@ -34,7 +33,7 @@ pub struct PostgreSql {
     read: String,
     write: String,
     cas: String,
-    /// The address of the node that accepts writes. Without it, clients use their own node.
+    /// Address of the node that accepts writes. Defaults to the client's own node.
     primary: Option<String>,
     reads: Reads,
     user: String,
@@ -42,7 +41,7 @@ pub struct PostgreSql {
     password: String,
 }
 
-/// Which node answers reads, if there is a primary.
+/// The node that serves reads when `primary` is set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Reads {
@@ -69,22 +68,27 @@ impl Default for PostgreSql {
     }
 }
 
-type Connection = BufReader<TcpStream>;
+pub struct Connection {
+    client: Client,
+    /// The task that drives the socket. Dropping the set aborts it, which closes the socket even while a query is pending.
+    _driver: JoinSet<Result<(), Error>>,
+}
 
 #[async_trait]
 impl RegisterProtocol for PostgreSql {
     type Connection = Connection;
 
     fn check(&self) -> Result<(), String> {
-        let first_words =
-            self.cas.split(';').filter_map(|statement| statement.split_ascii_whitespace().next());
-        let is_change = |word: &&str| CHANGES.iter().any(|change| change.eq_ignore_ascii_case(word));
-        match first_words.filter(is_change).count() {
+        for (name, sql) in [("read", &self.read), ("write", &self.write)] {
+            if statements(sql).is_empty() {
+                return Err(format!("`{name}` is empty. Use an SQL statement"));
+            }
+        }
+        match statements(&self.cas).into_iter().filter(|statement| is_mutation(statement)).count() {
             1 => Ok(()),
             count => Err(format!(
-                "`cas` has {count} statements that begin with {}. Use one: only the number of rows that it changes shows whether the key had the \
-                 expected value",
-                CHANGES.join(", ")
+                "`cas` has {count} statements that begin with {}. Use one: its row count shows whether the key had the expected value",
+                MUTATIONS.join(", ")
             )),
         }
     }
@@ -95,33 +99,17 @@ impl RegisterProtocol for PostgreSql {
     }
 
     async fn connect(&self, address: &str) -> Result<Connection, String> {
-        let mut connection = BufReader::new(tcp(address).await?);
-        let parameters = format!("user\0{}\0database\0{}\0\0", self.user, self.database);
-        send(&mut connection, None, &[&VERSION.to_be_bytes()[..], parameters.as_bytes()].concat()).await?;
-        loop {
-            match receive(&mut connection).await? {
-                (b'Z', _) => return Ok(connection),
-                (b'E', body) => return Err(format!("{address}: {}", error_in(&body).1)),
-                (b'R', body) => match body[..] {
-                    // The node accepts the client.
-                    [0, 0, 0, 0] => {}
-                    [0, 0, 0, 3] => {
-                        let password = format!("{}\0", self.password);
-                        send(&mut connection, Some(b'p'), password.as_bytes()).await?;
-                    }
-                    _ => {
-                        return Err(format!(
-                            "{address} asks for a method of authentication that Labrys does not have. Use `trust` or `password` in pg_hba.conf"
-                        ));
-                    }
-                },
-                _ => {}
-            }
-        }
+        let mut config = Config::new();
+        config.user(&self.user).dbname(&self.database).password(&self.password);
+        let connected = config.connect_raw(tcp(address).await?, NoTls).await;
+        let (client, connection) = connected.map_err(|error| format!("{address}: {}", describe(&error)))?;
+        let mut driver = JoinSet::new();
+        driver.spawn(connection);
+        Ok(Connection { client, _driver: driver })
     }
 
     async fn is_open(&self, connection: &mut Connection) -> bool {
-        is_silent(connection).await
+        !connection.client.is_closed()
     }
 
     async fn perform(
@@ -131,124 +119,110 @@ impl RegisterProtocol for PostgreSql {
         op: &RegisterOp,
     ) -> Result<Response, String> {
         let Some(variables) = Variables::of_operation(key, op) else { return Ok(Response::Unsupported) };
-        let statement = match op {
+        let sql = variables.fill(match op {
             RegisterOp::Read => &self.read,
             RegisterOp::Write(_) => &self.write,
             RegisterOp::CompareAndSet { .. } => &self.cas,
-        };
-        let text = format!("{}\0", variables.fill(statement));
-        send(connection, Some(b'Q'), text.as_bytes()).await?;
-        let result = receive_result(connection).await?;
-        match (result.error, op) {
-            (Some((code, error)), _) if is_definite(&code) && !result.has_committed => {
-                Ok(Response::Refused(error))
+        });
+        let result = query(&connection.client, &sql).await?;
+        if let Some(error) = &result.error {
+            let is_rolled_back =
+                error.code().is_some_and(|code| is_definite(code.code())) && !may_commit_early(&sql);
+            return if is_rolled_back {
+                Ok(Response::Refused(describe(error)))
+            } else {
+                Err(describe(error))
+            };
+        }
+        match (op, changed_rows(&sql, &result.row_counts)) {
+            (RegisterOp::Read, _) => Ok(Response::Done(result.value.unwrap_or(Value::Nil))),
+            (RegisterOp::Write(_), Some(0)) => Ok(Response::Refused("no row was written".to_owned())),
+            (RegisterOp::CompareAndSet { .. }, Some(0)) => Ok(Response::Mismatch),
+            (RegisterOp::CompareAndSet { .. }, None) => {
+                Err("cannot tell how many rows were changed".to_owned())
             }
-            (Some((_, error)), _) => Err(error),
-            (None, RegisterOp::Read) => Ok(Response::Done(result.value)),
-            (None, RegisterOp::Write(_)) if result.changed == Some(0) => {
-                Ok(Response::Refused("no row was written".to_owned()))
-            }
-            (None, RegisterOp::Write(_)) => Ok(Response::Done(Value::Nil)),
-            (None, RegisterOp::CompareAndSet { .. }) => match result.changed {
-                Some(0) => Ok(Response::Mismatch),
-                Some(_) => Ok(Response::Done(Value::Nil)),
-                None => Err("the node does not say how many rows were changed".to_owned()),
-            },
+            _ => Ok(Response::Done(Value::Nil)),
         }
     }
 }
 
-/// Whether the statement is rolled back after an error with this SQLSTATE (Appendix A of PostgreSQL's documentation). PostgreSQL rolls back after
-/// every error. Other systems with this protocol have errors after which the statement may be committed, e.g. 40003 and XX000.
+/// Returns whether an error with this SQLSTATE (Appendix A of PostgreSQL's documentation) implies a rollback. PostgreSQL rolls back after
+/// every error, but compatible systems have errors after which the statement may have committed, e.g. 40003 and XX000.
 fn is_definite(code: &str) -> bool {
     const CLASSES: [&str; 7] = ["0A", "22", "23", "25", "42", "53", "55"];
     const CODES: [&str; 3] = ["40001", "40P01", "57P03"];
     CODES.contains(&code) || CLASSES.iter().any(|class| code.starts_with(class))
 }
 
-/// What a node says about the statements of an operation.
-#[derive(Default)]
-struct StatementResult {
-    /// The first column of the first row; nil without a row.
-    value: Value,
-    /// The number of rows that were changed, if there was a statement that changes rows.
-    changed: Option<u64>,
-    /// Whether a transaction was committed. What comes after it can still fail.
-    has_committed: bool,
-    /// SQLSTATE and message.
-    error: Option<(String, String)>,
+/// Splits `sql` at semicolons. A semicolon in a literal or a comment splits it too, so the server may see fewer statements.
+fn statements(sql: &str) -> Vec<&str> {
+    sql.split(';').map(str::trim).filter(|statement| !statement.is_empty()).collect()
 }
 
-/// Reads until the node is ready for the next statement. If it closes the connection before, the statement may be committed, whatever error came.
-async fn receive_result(connection: &mut Connection) -> Result<StatementResult, String> {
-    let mut result = StatementResult::default();
-    let (mut has_row, mut has_tag) = (false, false);
-    loop {
-        match receive(connection).await? {
-            (b'Z', _) if !has_tag && result.error.is_none() => {
-                return Err("the statement has no result".to_owned());
+fn is_mutation(statement: &str) -> bool {
+    let first_word = statement.split_ascii_whitespace().next().unwrap_or_default();
+    MUTATIONS.iter().any(|mutation| mutation.eq_ignore_ascii_case(first_word))
+}
+
+/// Returns whether a statement before the last one may commit, in which case an error does not imply a rollback. Errs towards `true`.
+fn may_commit_early(sql: &str) -> bool {
+    let earlier = statements(sql).into_iter().rev().skip(1);
+    let mut words = earlier.flat_map(|statement| statement.split(|c: char| !c.is_ascii_alphabetic()));
+    words.any(|word| word.eq_ignore_ascii_case("COMMIT") || word.eq_ignore_ascii_case("END"))
+}
+
+/// Returns the number of rows that `sql` changed, or `None` if it has no mutation or the counts do not line up with its statements.
+fn changed_rows(sql: &str, row_counts: &[u64]) -> Option<u64> {
+    let statements = statements(sql);
+    if statements.len() != row_counts.len() {
+        return None;
+    }
+    let mutations = statements.into_iter().zip(row_counts).filter(|(statement, _)| is_mutation(statement));
+    mutations.map(|(_, count)| *count).reduce(u64::saturating_add)
+}
+
+#[derive(Default)]
+struct QueryResult {
+    /// First column of the first row.
+    value: Option<Value>,
+    /// Row count of each completed statement.
+    row_counts: Vec<u64>,
+    /// The error that the server reported.
+    error: Option<Error>,
+}
+
+/// Runs `sql` and reads up to `ReadyForQuery`.
+///
+/// # Errors
+/// The connection ended first, or the reply is malformed. The outcome is then unknown, whatever error the server reported.
+async fn query(client: &Client, sql: &str) -> Result<QueryResult, String> {
+    let mut messages = pin!(client.simple_query_raw(sql).await.map_err(|error| describe(&error))?);
+    let mut result = QueryResult::default();
+    while let Some(message) = messages.next().await {
+        match message {
+            Ok(SimpleQueryMessage::Row(row)) if result.value.is_none() => {
+                let text = row.try_get(0).map_err(|error| describe(&error))?;
+                result.value = Some(text.map_or(Value::Nil, decode));
             }
-            (b'Z', _) => return Ok(result),
-            (b'E', body) => result.error = Some(error_in(&body)),
-            (b'C', body) => {
-                let tag = text(&body);
-                has_tag = true;
-                result.has_committed |= tag == "COMMIT";
-                if CHANGES.iter().any(|change| tag.starts_with(change)) {
-                    let rows = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0);
-                    result.changed = Some(result.changed.unwrap_or(0) + rows);
-                }
-            }
-            (b'D', body) if !has_row => {
-                result.value = first_column(&body).ok_or("the node sent a malformed row")?;
-                has_row = true;
-            }
-            _ => {}
+            Ok(SimpleQueryMessage::CommandComplete(count)) => result.row_counts.push(count),
+            Ok(_) => {}
+            Err(error) if error.code().is_some() && result.error.is_none() => result.error = Some(error),
+            Err(error) => return Err(describe(result.error.as_ref().unwrap_or(&error))),
         }
     }
-}
-
-/// The first column of a row: after the number of columns come its length, -1 for NULL, and its text.
-fn first_column(row: &[u8]) -> Option<Value> {
-    let (length, rest) = row.get(2..)?.split_first_chunk()?;
-    match i32::from_be_bytes(*length) {
-        -1 => Some(Value::Nil),
-        length => Some(decode(&text(rest.get(..usize::try_from(length).ok()?)?))),
+    if result.row_counts.is_empty() && result.error.is_none() {
+        return Err("the statement has no result".to_owned());
     }
+    Ok(result)
 }
 
-/// SQLSTATE and message of an error: fields that begin with a letter and end with a zero.
-fn error_in(body: &[u8]) -> (String, String) {
-    let fields = || body.split(|byte| *byte == 0);
-    let field = |kind: u8| fields().find(|field| field.first() == Some(&kind)).map(|field| text(&field[1..]));
-    let (code, message) = (field(b'C').unwrap_or_default(), field(b'M').unwrap_or_default());
-    let both = format!("{code}: {message}");
-    (code, both)
-}
-
-/// Text from the node, without the zero that ends it.
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).trim_end_matches('\0').to_owned()
-}
-
-/// Sends a message. Only the first one of a connection has no kind.
-async fn send(connection: &mut Connection, kind: Option<u8>, body: &[u8]) -> Result<(), String> {
-    // The length counts itself.
-    let length = u32::try_from(body.len() + 4).map_err(|error| error.to_string())?;
-    let message: Vec<u8> = kind.into_iter().chain(length.to_be_bytes()).chain(body.iter().copied()).collect();
-    connection.write_all(&message).await.map_err(|error| error.to_string())
-}
-
-/// The kind and the body of the next message.
-async fn receive(connection: &mut Connection) -> Result<(u8, Vec<u8>), String> {
-    let kind = connection.read_u8().await.map_err(|error| error.to_string())?;
-    let length = connection.read_u32().await.map_err(|error| error.to_string())?;
-    let length = usize::try_from(length).ok().and_then(|length| length.checked_sub(4));
-    let length =
-        length.filter(|length| *length <= MAX_REPLY_BYTES).ok_or("the node sent a malformed message")?;
-    let mut body = vec![0; length];
-    connection.read_exact(&mut body).await.map_err(|error| error.to_string())?;
-    Ok((kind, body))
+/// Formats a server error as `SQLSTATE: message`, and any other error with its cause.
+fn describe(error: &Error) -> String {
+    match (error.as_db_error(), std::error::Error::source(error)) {
+        (Some(error), _) => format!("{}: {}", error.code().code(), error.message()),
+        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, None) => error.to_string(),
+    }
 }
 
 #[cfg(test)]
@@ -258,6 +232,9 @@ mod tests {
         self, REFUSED, Reaction, TIMED_OUT, UNKNOWN, UNSENT, assert_prefixes, ends, node, outcomes,
         outcomes_at, unused_address,
     };
+
+    /// Body of a `RowDescription` with one text column, `v`.
+    const ONE_COLUMN: &str = "\0\x01v\0\0\0\0\0\0\0\0\0\0\x19\0\0\0\0\0\0\0\0";
 
     fn messages(messages: &[(u8, &str)]) -> Vec<u8> {
         let bytes = messages.iter().flat_map(|(kind, body)| {
@@ -276,41 +253,73 @@ mod tests {
     }
 
     fn error(code: &str) -> String {
-        format!("SERROR\0C{code}\0Mwhat is wrong\0\0")
+        format!("SERROR\0C{code}\0Mdetails\0\0")
     }
 
     #[tokio::test]
-    async fn each_answer_has_the_completion_that_the_documentation_says() {
+    async fn replies_map_to_the_documented_outcomes() {
         let fails = |code: &str| answers(&[(b'E', error(code).as_str()), (b'Z', "I")]);
         let shuts_down = ends(messages(&[(b'E', error("57P01").as_str())]));
         for (reaction, expected) in [
             (
-                answers(&[(b'D', "\0\x01\0\0\0\x017"), (b'C', "UPDATE 1\0"), (b'Z', "I")]),
+                answers(&[
+                    (b'T', ONE_COLUMN),
+                    (b'D', "\0\x01\0\0\0\x017"),
+                    (b'C', "UPDATE 1\0"),
+                    (b'Z', "I"),
+                ]),
                 ["ok 7", "ok 1", "ok [1 2]"],
             ),
             (
                 answers(&[(b'C', "UPDATE 0\0"), (b'Z', "I")]),
                 ["ok nil", "fail [:refused", "fail :precondition-failed"],
             ),
-            (
-                answers(&[(b'C', "BEGIN\0"), (b'C', "UPDATE 0\0"), (b'C', "COMMIT\0"), (b'Z', "I")]),
-                ["ok nil", "fail [:refused", "fail :precondition-failed"],
-            ),
             (answers(&[(b'C', "INSERT 0 1\0"), (b'Z', "I")]), ["ok nil", "ok 1", "ok [1 2]"]),
-            (answers(&[(b'C', "COMMIT\0"), (b'E', error("22012").as_str()), (b'Z', "I")]), UNKNOWN),
-            (answers(&[(b'C', "SELECT 1\0"), (b'Z', "I")]), ["ok nil", "ok 1", "info [:no-answer"]),
+            (ends(messages(&[(b'E', error("53100").as_str())])), UNKNOWN),
             (fails("25006"), REFUSED),
             (fails("40001"), REFUSED),
             (fails("40003"), UNKNOWN),
             (fails("XX000"), UNKNOWN),
             (shuts_down, UNKNOWN),
             (answers(&[(b'Z', "I")]), UNKNOWN),
-            (loopback::answers("hello, world"), UNKNOWN),
+            (answers(&[(b'h', "ello")]), UNKNOWN),
             (ends(""), UNKNOWN),
             (answers(&[]), TIMED_OUT),
         ] {
             assert_prefixes(&outcomes::<PostgreSql>("", &[accepts(), reaction]).await, expected);
         }
+    }
+
+    #[tokio::test]
+    async fn multi_statement_operations_count_only_mutations_and_may_commit_before_an_error() {
+        let run = async |sql: &str, reply: &[(u8, &str)]| {
+            outcomes::<PostgreSql>(&format!("write = '{sql}'\ncas = '{sql}'"), &[accepts(), answers(reply)])
+                .await
+        };
+        let (begin, commit, ready) = ((b'C', "BEGIN\0"), (b'C', "COMMIT\0"), (b'Z', "I"));
+        let (none, one) = ((b'C', "UPDATE 0\0"), (b'C', "UPDATE 1\0"));
+        let no_row =
+            run("BEGIN; SELECT 1; UPDATE r; COMMIT;", &[begin, (b'C', "SELECT 1\0"), none, commit, ready])
+                .await;
+        assert_prefixes(&no_row, ["ok nil", "fail [:refused", "fail :precondition-failed"]);
+        let miscounted = run("SELECT $$;$$; UPDATE r", &[(b'C', "SELECT 1\0"), one, ready]).await;
+        assert_prefixes(&miscounted, ["ok nil", "ok 1", "info [:no-answer"]);
+        let conflict = error("40001");
+        let conflict = (b'E', conflict.as_str());
+        assert_prefixes(&run("BEGIN; UPDATE r; COMMIT", &[begin, one, conflict, ready]).await, REFUSED);
+        let after_commit =
+            run("BEGIN; UPDATE r; commit; SELECT 1", &[begin, one, commit, conflict, ready]).await;
+        assert_prefixes(&after_commit, ["fail", "info [:no-answer", "info [:no-answer"]);
+    }
+
+    #[tokio::test]
+    async fn the_client_responds_to_a_scram_challenge() {
+        let challenge = answers(&[(b'R', "\0\0\0\x0aSCRAM-SHA-256\0\0")]);
+        // The node sends this only after the client's first SASL message.
+        let rejection = answers(&[(b'E', error("28P01").as_str())]);
+        let outcomes = outcomes::<PostgreSql>("password = 'x'", &[challenge, rejection]).await;
+        assert_prefixes(&outcomes, UNSENT);
+        assert!(outcomes.iter().all(|outcome| outcome.contains("28P01")), "{outcomes:?}");
     }
 
     #[test]
@@ -328,8 +337,7 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_sent_before_the_node_accepts_the_client() {
         let is_starting = answers(&[(b'E', error("57P03").as_str())]);
-        let needs_scram = answers(&[(b'R', "\0\0\0\x0aSCRAM-SHA-256\0\0")]);
-        for reaction in [is_starting, needs_scram, ends("")] {
+        for reaction in [is_starting, ends("")] {
             assert_prefixes(&outcomes::<PostgreSql>("", &[reaction]).await, UNSENT);
         }
         assert_prefixes(&outcomes::<PostgreSql>("", &[answers(&[])]).await, ["fail :timeout"; 3]);
@@ -341,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn writes_go_to_the_primary_and_reads_where_they_should() {
+    async fn writes_go_to_the_primary_and_reads_to_the_configured_node() {
         let done = answers(&[(b'C', "UPDATE 1\0"), (b'Z', "I")]);
         let primary = node(vec![accepts(), done]).await;
         let own = unused_address().await;
