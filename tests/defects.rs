@@ -6,7 +6,7 @@ mod common;
 use std::fs;
 use std::path::Path;
 
-use common::{ENVIRONMENT, USAGE, finish, labrys, names_in, print_skipped, root, run, whole_machine};
+use common::{ENVIRONMENT, USAGE, finish, labrys, names_in, root, run, whole_machine};
 use serde_json::Value;
 
 /// How long a campaign may look before the defect counts as missed, in seconds of the campaign's own time.
@@ -76,10 +76,8 @@ fn a_table_of_a_part_and_a_command_without_runs_are_refused() {
 }
 
 #[test]
+#[ignore = "takes many minutes: cargo xtask test --all"]
 fn every_defect_is_found_within_its_budget_with_evidence_that_is_drawn() {
-    if std::env::var_os("LABRYS_TEST_ALL").is_none() {
-        return print_skipped("this takes many minutes: `cargo xtask test --all`");
-    }
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let mut missed = with_campaign();

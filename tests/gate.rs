@@ -7,7 +7,8 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use common::{ENVIRONMENT, INVALID, Process, eventually, finish, free_port, labrys, print_skipped, run};
+use common::{ENVIRONMENT, INVALID, Process, eventually, finish, free_port, labrys, run};
+use labrys_prerequisites::requires;
 use labrys_seed::Seed;
 use serde_json::Value;
 use tokio_stream::StreamExt as _;
@@ -111,20 +112,11 @@ fn an_environment_that_fails_ends_the_campaign_and_has_its_own_exit_code() {
     assert_eq!(summary["campaigns"]["real"]["runs"], 3, "{summary}");
 }
 
-/// A server of NATS: that in `PATH`, or one of `labrys system install`.
-fn nats_server() -> Option<String> {
-    let find =
-        "command -v nats-server || ls \"${XDG_CACHE_HOME:-$HOME/.cache}\"/labrys/nats-*/bin/nats-server";
-    let found = finish(Command::new("sh").args(["-c", find])).stdout.lines().next_back().map(str::to_owned);
-    if found.is_none() {
-        print_skipped("nats-server is not installed");
-    }
-    found
-}
-
 /// Starts the server, with the data that it has in `directory`.
-fn start_nats(program: &str, directory: &Path, port: u16) -> Process {
-    let mut command = Command::new(program);
+fn start_nats(directory: &Path, port: u16) -> Process {
+    let mut command = Command::new("nats-server");
+    // Debian installs it in /usr/sbin, which an ordinary user's `PATH` lacks.
+    command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap()));
     command.args(["--jetstream", "--store_dir", "store", "--addr", "127.0.0.1", "--port", &port.to_string()]);
     command.current_dir(directory).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let server = Process(command.spawn().unwrap());
@@ -165,15 +157,15 @@ fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
     moments.into_iter().zip(processes).collect()
 }
 
+#[requires("nats-server")]
 #[test]
 fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
-    let Some(program) = nats_server() else { return };
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let gate_file = GATE.replace("runs = 3", "runs = 100").replace("shrink-runs = 10", "shrink-runs = 0");
     fs::write(directory.join("gate.toml"), gate_file).unwrap();
     let port = free_port();
-    let mut server = start_nats(&program, directory, port);
+    let mut server = start_nats(directory, port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
     let logs: [_; WORKERS] = std::array::from_fn(|number| directory.join(format!("worker-{number}.log")));
     let mut workers = logs.each_ref().map(|log| Some(start(directory, &format!("worker {queue}"), log)));
@@ -193,7 +185,7 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
             workers[worker] = None;
         } else {
             drop(server);
-            server = start_nats(&program, directory, port);
+            server = start_nats(directory, port);
         }
     }
     let status = eventually(300, &format!("all results, {seed:?}"), || {

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 use common::{
-    ENVIRONMENT, INVALID, USAGE, finish, has, labrys, names_in, path_with_labrys, root, run, schema,
+    ENVIRONMENT, INVALID, USAGE, finish, labrys, names_in, path_with_labrys, root, run, schema,
     whole_machine,
 };
 use labrys_checker::verdict::{
@@ -18,6 +18,7 @@ use labrys_checker::verdict::{
     IsolationAnomaly, MinimalHistory, MinimalOperation, NonLinearizable, PartitionVerdict, Step, Surviving,
     TransactionDependency, Validity, Verdict,
 };
+use labrys_prerequisites::requires;
 use serde_json::{Value, json};
 
 /// A valid history, an invalid one, and a file that is not a history.
@@ -287,11 +288,9 @@ fn only_the_version_in_the_manifest_can_be_released() {
     assert_eq!(compare("0.0.0"), Some(1));
 }
 
+#[requires("curl")]
 #[test]
 fn the_action_takes_the_programs_of_a_release_and_builds_them_if_there_is_none() {
-    if !has("curl") {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let write = |file: &str, text: &str| {
@@ -301,8 +300,8 @@ fn the_action_takes_the_programs_of_a_release_and_builds_them_if_there_is_none()
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     };
     // In place of GitHub, Rust and the programs, which would take minutes.
-    write("target/TARGET/release/labrys", "released");
-    write("target/TARGET/release/labrys-store", "released");
+    write("target/TARGET/dist/labrys", "released");
+    write("target/TARGET/dist/labrys-store", "released");
     write("bin/rustup", "#!/bin/sh");
     let build = "cd $CARGO_TARGET_DIR/release && printf built > labrys && printf built > labrys-store";
     write("bin/cargo", &format!("#!/bin/sh\n{build}"));
@@ -327,11 +326,9 @@ fn the_action_takes_the_programs_of_a_release_and_builds_them_if_there_is_none()
     }
 }
 
+#[requires("python3")]
 #[test]
 fn a_project_that_follows_the_page_gets_a_failed_job_until_its_bug_is_fixed() {
-    if !has("python3") {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let project = directory.path();
     for file in ["register.py", "test_register.py"] {

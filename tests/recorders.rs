@@ -5,7 +5,8 @@ mod common;
 
 use std::process::Command;
 
-use common::{finish, has, path_with_labrys, root};
+use common::{finish, path_with_labrys, root};
+use labrys_prerequisites::requires;
 
 /// Runs a program in the directory of a recorder, with `labrys` in `PATH`.
 fn run(language: &str, program: &str, arguments: &str) {
@@ -14,33 +15,29 @@ fn run(language: &str, program: &str, arguments: &str) {
     finish(command.env("PATH", path_with_labrys()).env("PYTHONDONTWRITEBYTECODE", "1")).expect_code(0);
 }
 
+#[requires("python3")]
 #[test]
 fn the_recorder_for_python_passes_its_tests() {
-    if has("python3") {
         run("python", "python3", "test_labrys.py");
-    }
 }
 
+#[requires("go")]
 #[test]
 fn the_recorder_for_go_passes_its_tests() {
-    if has("go") {
         run("go", "go", "test -count=1 .");
-    }
 }
 
+#[requires("javac")]
 #[test]
 fn the_recorder_for_java_passes_its_tests() {
-    if has("javac") {
         let classes = tempfile::tempdir().unwrap();
         let classes = classes.path().display();
         run("java", "javac", &format!("-d {classes} labrys/History.java HistoryTest.java"));
         run("java", "java", &format!("-cp {classes} HistoryTest"));
-    }
 }
 
+#[requires("node")]
 #[test]
 fn the_recorder_for_javascript_passes_its_tests() {
-    if has("node") {
         run("javascript", "node", "labrys.test.cjs");
-    }
 }

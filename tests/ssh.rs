@@ -7,14 +7,14 @@ mod common;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use common::{
-    ENVIRONMENT, Finished, binary, eventually, finish, has, names_in, nothing, print_skipped, root,
+    ENVIRONMENT, Finished, binary, eventually, finish, names_in, nothing, root,
     whole_machine,
 };
+use labrys_prerequisites::requires;
 use serde_json::Value;
 
 const SSHD: &str = "/usr/sbin/sshd";
@@ -32,12 +32,7 @@ struct Machines {
 }
 
 impl Machines {
-    /// `None`, and a line that says so, if there can be no machines here.
-    fn start() -> Option<Machines> {
-        if !Path::new(SSHD).is_file() || fs::metadata("/proc/self").unwrap().uid() != 0 {
-            print_skipped("machines of the testbed ssh need root and openssh-server");
-            return None;
-        }
+    fn start() -> Machines {
         let directory = tempfile::Builder::new().prefix("labrys-ssh").tempdir().unwrap();
         let mut command = Command::new("unshare");
         command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh"]);
@@ -68,7 +63,7 @@ impl Machines {
                 fs::copy(binary(program), copy).unwrap();
             }
         }
-        Some(machines)
+        machines
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -216,10 +211,11 @@ impl Drop for Run {
     }
 }
 
+#[requires("root", "sshd")]
 #[test]
 fn a_campaign_by_one_command_survives_lost_connections_and_leaves_logs_and_nothing_else() {
     let _machine = whole_machine();
-    let Some(machines) = Machines::start() else { return };
+    let machines = Machines::start();
     let doctor = machines.run("doctor --hosts hosts.toml").expect_code(0);
     assert_eq!(doctor.stdout.matches(": ssh: connected to 10.9.0.").count(), COUNT, "{doctor:?}");
     // With disks that can fail, if there can be such.
@@ -257,10 +253,11 @@ fn a_campaign_by_one_command_survives_lost_connections_and_leaves_logs_and_nothi
     assert_eq!(healed.stdout.matches(": clean").count(), COUNT, "{healed:?}");
 }
 
+#[requires("root", "sshd")]
 #[test]
 fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
     let _machine = whole_machine();
-    let Some(machines) = Machines::start() else { return };
+    let machines = Machines::start();
     machines.write("faults.toml", FAULTS_OF_PROCESSES);
     let options = "--faults faults.toml --time-limit 13s --rate 200 --seed 3 --json";
     let run = machines.run(&format!("{TEST} {options}")).expect_code(0).run_directory();
@@ -271,10 +268,11 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
     assert_eq!(copies.stdout, "", "a directory of the run is still there");
 }
 
+#[requires("root", "sshd", "python3")]
 #[test]
 fn nodes_on_machines_get_the_files_of_their_description() {
     let _machine = whole_machine();
-    let Some(machines) = Machines::start().filter(|_| has("python3")) else { return };
+    let machines = Machines::start();
     // Its server is a file beside its description.
     let options = "--system example --nodes 1 --nemesis none --time-limit 2s --json";
     let run = machines.run(&format!("{TEST} {options}")).expect_code(0).run_directory();
@@ -286,10 +284,11 @@ fn nodes_on_machines_get_the_files_of_their_description() {
     machines.expect_clean("a system with files of its own");
 }
 
+#[requires("root", "sshd")]
 #[test]
 fn a_running_cluster_has_the_faults_that_its_file_allows_and_stays() {
     let _machine = whole_machine();
-    let Some(machines) = Machines::start() else { return };
+    let machines = Machines::start();
     // Without Labrys. `/run/store.pid` has the number of the process, and `/run/start.sh` starts it again.
     let peers: Vec<String> = (1..=COUNT).map(|number| format!("{number}=10.9.0.{number}:7000")).collect();
     let (store, peers) = (machines.path("labrys-store").display().to_string(), peers.join(","));
@@ -316,10 +315,11 @@ fn a_running_cluster_has_the_faults_that_its_file_allows_and_stays() {
     }
 }
 
+#[requires("root", "sshd")]
 #[test]
 fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
     let _machine = whole_machine();
-    let Some(machines) = Machines::start() else { return };
+    let machines = Machines::start();
     let on_all =
         |script: &str| (1..=COUNT).map(|number| machines.on(number, script)).collect::<Vec<Finished>>();
     let heal = |run: &Run, case: &str| {
@@ -391,10 +391,11 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
 const LONG_PAUSE: &str =
     "faults = [{ at-ms = 1000, duration-ms = 12000, kind = \"pause\", target = { named = [\"n3\"] } }]\n";
 
+#[requires("root", "sshd")]
 #[test]
 fn a_fault_that_ends_with_its_agent_says_so_in_the_schedule_and_the_run_goes_on() {
     let _machine = whole_machine();
-    let Some(machines) = Machines::start() else { return };
+    let machines = Machines::start();
     machines.write("pause.toml", LONG_PAUSE);
     let mut test = machines.labrys(&format!("{TEST} --rate 50 --time-limit 14s --faults pause.toml --json"));
     let test = test.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -418,10 +419,11 @@ fn a_fault_that_ends_with_its_agent_says_so_in_the_schedule_and_the_run_goes_on(
     machines.expect_clean("an agent was killed during a run");
 }
 
+#[requires("root", "sshd")]
 #[test]
 fn an_unusable_machine_is_reported_with_the_fix() {
     let _machine = whole_machine();
-    let Some(machines) = Machines::start() else { return };
+    let machines = Machines::start();
     let known = machines.read("known_hosts");
     let known = known.lines().filter(|line| !line.starts_with("10.9.0.3 ")).map(|line| format!("{line}\n"));
     machines.write("known_hosts", &known.collect::<String>());

@@ -7,16 +7,17 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use common::{
-    ENVIRONMENT, Process, USAGE, finish, free_port, has, labrys, names_in, print_skipped, root, run, verdict,
+    ENVIRONMENT, Process, USAGE, finish, free_port, labrys, names_in, root, run, verdict,
 };
+use labrys_prerequisites::requires;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A directory with a copy of the example, `my-db`; `None` if Python is missing.
-fn example() -> Option<TempDir> {
-    let directory = has("python3").then(|| tempfile::tempdir().unwrap())?;
+/// A directory with a copy of the example, `my-db`.
+fn example() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
     run(directory.path(), "system copy example my-db").expect_code(0);
-    Some(directory)
+    directory
 }
 
 /// `labrys system check my-db`, whose steps must include these.
@@ -43,9 +44,10 @@ fn a_copy_has_the_files_of_the_system_without_its_page() {
     assert_eq!(files, ["client.go", "client.js", "client.py", "client.sh", "server.py", "system.toml"]);
 }
 
+#[requires("python3")]
 #[test]
 fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_next_step() {
-    let Some(directory) = example() else { return };
+    let directory = example();
     let file = directory.path().join("my-db/system.toml");
     // The command is slow, and every second answer is missing, as if the node were paused.
     let leads = "leads = ['sh', '-c', 'sleep 0.5; mkdir {data}/asked || ! rmdir {data}/asked']";
@@ -83,9 +85,10 @@ fn run_with_client(directory: &Path, script: &str, options: &str, words: &[&str]
         .expect_words(words);
 }
 
+#[requires("python3")]
 #[test]
 fn no_operation_of_a_run_is_the_first_of_its_client_program() {
-    let Some(directory) = example() else { return };
+    let directory = example();
     let counts = r#"while read -r _; do n=$((n+1)); echo "{\"type\":\"fail\",\"error\":\"line $n.\"}"; done"#;
     run_with_client(
         directory.path(),
@@ -97,9 +100,10 @@ fn no_operation_of_a_run_is_the_first_of_its_client_program() {
     assert!(history.contains("line 2.") && !history.contains("line 1."), "{history}");
 }
 
+#[requires("python3")]
 #[test]
 fn a_run_with_a_silent_client_program_begins_with_a_warning() {
-    let Some(directory) = example() else { return };
+    let directory = example();
     let options = "--concurrency 1 --recovery-timeout 5s";
     run_with_client(
         directory.path(),
@@ -109,30 +113,42 @@ fn a_run_with_a_silent_client_program_begins_with_a_warning() {
     );
 }
 
-#[test]
-fn every_example_client_passes_the_check() {
-    let Some(directory) = example() else { return };
-    for (program, command) in [
-        ("python3", "python3 client.py"),
-        ("node", "node client.js"),
-        ("jq", "bash client.sh"),
-        ("go", "./client"),
-    ] {
-        if !has(program) {
-            continue;
-        }
-        if program == "go" {
-            let mut build = Command::new("go");
-            build.args(["build", "-o", "client", "client.go"]).current_dir(directory.path().join("my-db"));
-            finish(&mut build).expect_code(0);
-        }
-        check(directory.path(), 0, &["--option", &format!("client={command}")], &ALL_STEPS);
-    }
+fn check_example_client(directory: &Path, command: &str) {
+    check(directory, 0, &["--option", &format!("client={command}")], &ALL_STEPS);
 }
 
+#[requires("python3")]
+#[test]
+fn the_python_client_passes_the_check() {
+    check_example_client(example().path(), "python3 client.py");
+}
+
+#[requires("python3", "node")]
+#[test]
+fn the_javascript_client_passes_the_check() {
+    check_example_client(example().path(), "node client.js");
+}
+
+#[requires("python3", "jq")]
+#[test]
+fn the_shell_client_passes_the_check() {
+    check_example_client(example().path(), "bash client.sh");
+}
+
+#[requires("python3", "go")]
+#[test]
+fn the_go_client_passes_the_check() {
+    let directory = example();
+    let mut build = Command::new("go");
+    build.args(["build", "-o", "client", "client.go"]).current_dir(directory.path().join("my-db"));
+    finish(&mut build).expect_code(0);
+    check_example_client(directory.path(), "./client");
+}
+
+#[requires("python3")]
 #[test]
 fn the_description_of_an_http_api_in_the_documentation_passes_the_check() {
-    let Some(directory) = example() else { return };
+    let directory = example();
     let page = fs::read_to_string(root().join("docs/systems.md")).unwrap();
     let mut blocks = page.split("```toml\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0));
     let description = blocks.find(|block| block.contains("[client.http]")).unwrap();
@@ -140,9 +156,10 @@ fn the_description_of_an_http_api_in_the_documentation_passes_the_check() {
     check(directory.path(), 0, &[], &ALL_STEPS);
 }
 
+#[requires("python3")]
 #[test]
 fn a_mistake_in_a_client_is_reported_with_its_step_and_its_error() {
-    let Some(directory) = example() else { return };
+    let directory = example();
     let client = directory.path().join("my-db/client.py");
     let correct = fs::read_to_string(&client).unwrap();
     for (from, to, timeout, steps) in [
@@ -169,9 +186,10 @@ fn a_mistake_in_a_client_is_reported_with_its_step_and_its_error() {
     }
 }
 
+#[requires("python3")]
 #[test]
 fn the_command_for_readiness_starts_where_clients_do_and_fails_at_once_without_its_script() {
-    let Some(directory) = example() else { return };
+    let directory = example();
     let file = directory.path().join("my-db/system.toml");
     let description = fs::read_to_string(&file).unwrap();
     let connects = "import socket; open('client.py'); socket.create_connection(('{address}', {port}))";
@@ -197,9 +215,10 @@ fn a_system_that_does_not_start_is_reported_with_its_command_and_its_last_lines(
         .expect_one_clear_error(USAGE, &["--system", "y.toml", "labrys-store", "docs/systems.md"]);
 }
 
+#[requires("python3")]
 #[test]
 fn a_running_cluster_is_tested_beside_the_data_that_it_has_and_stays() {
-    let Some(directory) = example() else { return };
+    let directory = example();
     // The values that the server keeps, one line for each write. A test would begin with the key 0 if the cluster were its own.
     let values = directory.path().join("values");
     let own = "{\"/0\": 7}\n";
@@ -232,30 +251,26 @@ fn a_running_cluster_is_tested_beside_the_data_that_it_has_and_stays() {
         );
 }
 
-/// The verdict of a test, if the system is installed.
-fn tested(system: &str, options: &str) -> Option<Value> {
+/// Tests a built-in system and returns the verdict.
+fn tested(system: &str, options: &str) -> Value {
     let directory = tempfile::tempdir().unwrap();
-    let listed = run(directory.path(), "systems --json").expect_code(0).json();
-    let entry = listed.as_array().unwrap().iter().find(|entry| entry["name"] == system).unwrap();
-    if let Some(install) = entry["missing"].as_str() {
-        print_skipped(&format!("{system} is not installed ({install})"));
-        return None;
-    }
     let finished =
         run(directory.path(), &format!("test --swarm false --system {system} --seed 4 --json {options}"));
-    Some(verdict(&finished.run_directory()))
+    verdict(&finished.run_directory())
 }
 
+#[requires("etcd")]
 #[test]
 fn etcd_is_linearizable_under_the_default_faults() {
-    let Some(verdict) = tested("etcd", "--time-limit 10s --nemesis-interval 2s") else { return };
+    let verdict = tested("etcd", "--time-limit 10s --nemesis-interval 2s");
     assert_eq!(verdict["validity"], "valid", "{verdict:#}");
 }
 
+#[requires("redis-server", "redis-sentinel")]
 #[test]
 fn redis_loses_acknowledged_writes_when_its_primary_is_cut_off() {
     let options = "--time-limit 20s --nemesis partition:leader --nemesis-interval 5s";
-    let Some(verdict) = tested("redis", options) else { return };
+    let verdict = tested("redis", options);
     assert_eq!(verdict["validity"], "invalid", "{verdict:#}");
 }
 

@@ -10,7 +10,6 @@ pub mod schema;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::fs;
-use std::io::Write as _;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -45,21 +44,6 @@ pub fn binary(name: &str) -> PathBuf {
 pub fn whole_machine() -> MutexGuard<'static, ()> {
     static MACHINE: Mutex<()> = Mutex::new(());
     MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Prints why a test is skipped. Not with the macro: the output of a test that passes is hidden.
-pub fn print_skipped(reason: &str) {
-    let _ = std::io::stderr().write_all(format!("SKIPPED: {reason}\n").as_bytes());
-}
-
-/// Whether a program that only some tests need is installed. If not, prints that they are skipped.
-pub fn has(program: &str) -> bool {
-    let found = Command::new("sh").args(["-c", &format!("command -v {program}")]).output();
-    let is_installed = found.is_ok_and(|output| output.status.success());
-    if !is_installed {
-        print_skipped(&format!("{program} is not installed"));
-    }
-    is_installed
 }
 
 /// What a command did.

@@ -1,224 +1,139 @@
-//! The project's own tasks: what a person would otherwise have to type or install by hand.
+//! Tasks for developing Labrys: `cargo xtask TASK`.
 //!
-//! `cargo xtask demo` and `cargo xtask test` are the two commands of the README. Everything that they need besides Rust
-//! and a C compiler they install, or name in one line together with the command that installs it.
+//! This package has almost no dependencies, so that it builds in seconds. Tasks that need the Labrys libraries are in `tools/`.
+
+mod packages;
 
 use std::env;
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
 const HELP: &str = "\
-cargo xtask TASK
+Usage: cargo xtask TASK [ARGS]
 
-  setup            install the system packages that Labrys needs (apt-get; sudo if not root)
-  demo [ARGS]      set-up, build, then `labrys test ARGS`: a Raft cluster, with faults, and checked
-  test [ARGS]      set-up, then every test (ARGS go to cargo test; --all: also tests that take many minutes)
-  lint             formatting and lints, warnings as errors
-  ci               lint, then test, as CI does
+  demo       Test a correct Raft store and a buggy one under faults, and show the violation
+  test       Run all tests. ARGS go to `cargo test`
+  test --all Also run the slow tests, and fail if a prerequisite is missing
+  lint       Check formatting, clippy and rustdoc; warnings are errors
+  setup      Install the system packages that Labrys and its tests need (uses sudo apt-get)
+  defects    Check that Labrys finds the known defects of the reference store
+  bench      Measure the checker, the reference store or the simulator
+  docs       Regenerate tables and pictures in docs/
+
+The last three accept --help.
 ";
 
-/// A system package, by the program or file that shows that it is there.
-struct Package {
-    name: &'static str,
-    program: &'static str,
-    need: &'static str,
-}
+/// The options that both runs of the demo share.
+const DEMO: &str = "test --swarm false --workload register --nemesis partition,pause --nemesis-interval 2s --time-limit 15s";
 
-const REQUIRED: &[Package] = &[
-    Package { name: "iproute2", program: "ip", need: "network namespaces, links and addresses" },
-    Package { name: "iptables", program: "iptables", need: "partitions" },
-];
+/// Followers lag behind the leader even without faults, so every run exposes this defect.
+const DEMO_DEFECT: &str = "follower-read";
 
-/// What the project's own tests use in addition; they skip, visibly, what they cannot have.
-const FOR_TESTS: &[Package] = &[
-    Package { name: "chromium", program: "chromium", need: "looking at the report in a real browser" },
-    Package { name: "e2fsprogs", program: "mkfs.ext4", need: "tests of power cuts on a real file system" },
-    Package {
-        name: "faketime",
-        program: "faketime",
-        need: "clock faults of dynamically linked programs (--clock-by libfaketime)",
-    },
-    Package { name: "openssh-client", program: "ssh", need: "tests of nodes on other machines" },
-];
-
-/// The same, but a service: where installing it would start it, that is for the user to decide.
-const SERVICES_FOR_TESTS: &[Package] =
-    &[Package { name: "openssh-server", program: "sshd", need: "tests of nodes on other machines" }];
-
-/// What `--all` adds: the campaign of every defect on real nodes, 24 runs in a row, and many more random inputs for the readers.
-const FOR_ALL_TESTS: [(&str, &str); 3] =
-    [("LABRYS_TEST_ALL", "1"), ("LABRYS_CONSECUTIVE_RUNS", "24"), ("LABRYS_READER_CASES", "10000")];
+/// Makes the tests that scale run at full size under `--all`.
+const FULL_SIZE: [(&str, &str); 2] = [("LABRYS_CONSECUTIVE_RUNS", "24"), ("LABRYS_READER_CASES", "10000")];
 
 fn main() -> ExitCode {
-    match run() {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("xtask: {error:#}");
-            ExitCode::from(255)
-        }
-    }
+    run().unwrap_or_else(|error| {
+        eprintln!("xtask: {error:#}");
+        ExitCode::from(255)
+    })
 }
 
 fn run() -> Result<ExitCode> {
-    env::set_current_dir(workspace_root()?).context("entering the workspace")?;
-    let mut args = env::args().skip(1);
-    let task = args.next().unwrap_or_default();
-    let rest: Vec<String> = args.collect();
+    let manifest_directory = env::var_os("CARGO_MANIFEST_DIR").context("run this as `cargo xtask`")?;
+    env::set_current_dir(Path::new(&manifest_directory).join("..")).context("entering the workspace")?;
+    let task = env::args().nth(1).unwrap_or_default();
+    let args: Vec<String> = env::args().skip(2).collect();
     match task.as_str() {
-        "setup" => setup(true).map(|()| ExitCode::SUCCESS),
-        "demo" => demo(&rest),
-        "test" => test(&rest).map(|()| ExitCode::SUCCESS),
-        "lint" => lint().map(|()| ExitCode::SUCCESS),
-        "ci" => {
-            lint()?;
-            test(&rest).map(|()| ExitCode::SUCCESS)
-        }
-        "" | "help" | "--help" | "-h" => {
-            print!("{HELP}");
-            Ok(ExitCode::SUCCESS)
-        }
-        other => {
-            eprint!("xtask: unknown task `{other}`\n\n{HELP}");
-            Ok(ExitCode::from(254))
+        "defects" | "bench" | "docs" => return run_tool(&task, &args),
+        "test" => test(&args)?,
+        "demo" if args.is_empty() => demo()?,
+        "setup" if args.is_empty() => packages::install_for_tests(false)?,
+        "lint" if args.is_empty() => lint()?,
+        "" | "help" | "--help" | "-h" => print!("{HELP}"),
+        _ => {
+            eprint!("xtask: unknown task `{}`\n\n{HELP}", [vec![task], args].concat().join(" "));
+            return Ok(ExitCode::from(254));
         }
     }
+    Ok(ExitCode::SUCCESS)
 }
 
-fn workspace_root() -> Result<PathBuf> {
-    let manifest = env::var_os("CARGO_MANIFEST_DIR").context("xtask is run by cargo: `cargo xtask …`")?;
-    Ok(Path::new(&manifest).parent().context("xtask has a directory above it")?.to_owned())
+fn demo() -> Result<()> {
+    packages::install_for_labrys()?;
+    println!("Building Labrys. This takes a few minutes the first time.");
+    succeed(&mut cargo(&["build", "--profile", "quick"]))?;
+    println!("\n1/2: A correct Raft store under iptables partitions and SIGSTOP pauses. Expected: valid.");
+    demo_run("--name demo-correct", 0)?;
+    println!("\n2/2: The same test, but followers answer reads from their own state. Expected: invalid.");
+    demo_run(&format!("--name demo-buggy --defect {DEMO_DEFECT}"), 1)?;
+    let report = Path::new("labrys-runs/latest/report").canonicalize().context("finding the report")?;
+    println!("\nBoth runs ended as expected: Labrys passed the correct store and caught the bug.");
+    println!("timeline  {}", report.join("timeline.svg").display());
+    println!("report    {}", report.join("index.html").display());
+    Ok(())
 }
 
-fn demo(args: &[String]) -> Result<ExitCode> {
-    setup(false)?;
-    // Optimised programs take twice as long to build, and the demo needs no speed.
-    succeed(&mut cargo(&["build", "--profile", "quick", "-p", "labrys", "-p", "labrys-store"]))?;
-    let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from);
-    let mut labrys = Command::new(std::path::absolute(target.join("quick/labrys"))?);
-    let status = labrys.arg("test").args(args).status().context("starting labrys")?;
-    // The run's verdict is the demo's: 0 valid, 1 invalid, 2 unknown.
-    Ok(ExitCode::from(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(255)))
+fn demo_run(options: &str, expected_code: i32) -> Result<()> {
+    let args = format!("{DEMO} {options}");
+    println!("$ labrys {args}\n");
+    let mut labrys = Command::new(built("quick/labrys"));
+    let status = labrys.args(args.split(' ')).status().context("starting labrys")?;
+    ensure!(status.code() == Some(expected_code), "expected exit status {expected_code}, but got {status}");
+    Ok(())
 }
 
 fn test(args: &[String]) -> Result<()> {
-    setup(true)?;
+    let all = args.iter().any(|arg| arg == "--all");
+    packages::install_for_tests(all)?;
     let mut command = cargo(&["test", "--workspace", "--no-fail-fast"]);
-    if args.iter().any(|argument| argument == "--all") {
-        command.envs(FOR_ALL_TESTS);
+    command.args(args.iter().filter(|arg| *arg != "--all"));
+    if all {
+        let separator = (!args.iter().any(|arg| arg == "--")).then_some("--");
+        command.envs(FULL_SIZE).args(separator).arg("--include-ignored");
     }
-    command.args(args.iter().filter(|argument| *argument != "--all"));
     succeed(&mut command)
 }
 
 fn lint() -> Result<()> {
     succeed(&mut cargo(&["fmt", "--all", "--check"]))?;
     succeed(&mut cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
-    let mut documentation = cargo(&["doc", "--workspace", "--no-deps"]);
-    succeed(documentation.env("RUSTDOCFLAGS", "-D warnings"))
+    succeed(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"))
+}
+
+/// Builds `labrys-tools` and the `labrys` binary that it starts, runs the task, and returns its exit code.
+fn run_tool(task: &str, args: &[String]) -> Result<ExitCode> {
+    succeed(&mut cargo(&["build", "--release", "-p", "labrys", "-p", "labrys-tools"]))?;
+    let mut tools = Command::new(built("release/labrys-tools"));
+    let status = tools.arg(task).args(args).status().context("starting labrys-tools")?;
+    Ok(ExitCode::from(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(255)))
+}
+
+/// Returns the path of a file in Cargo's target directory.
+fn built(file: &str) -> PathBuf {
+    env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from).join(file)
 }
 
 fn cargo(args: &[&str]) -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // Cargo describes this package to it. The build script of `ring` would take that for a change, and half of the project be built again.
-    let own = env::vars_os().map(|(name, _)| name).filter(|name| {
-        let name = name.to_string_lossy();
-        name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
-    });
-    own.for_each(|name| {
-        command.env_remove(name);
-    });
+    // These variables describe xtask. The build script of `ring` watches them, so inheriting them would rebuild half of the workspace.
+    for (name, _) in env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
+    }
     command.args(args);
     command
 }
 
+/// Runs a command and fails unless it exits with 0.
 fn succeed(command: &mut Command) -> Result<()> {
     let status = command.status();
-    let words =
-        std::iter::once(command.get_program()).chain(command.get_args()).map(|word| word.to_string_lossy());
-    let line = words.collect::<Vec<_>>().join(" ");
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    let line = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
     let status = status.with_context(|| format!("starting `{line}`"))?;
-    if !status.success() {
-        bail!("`{line}` ended with {status}");
-    }
+    ensure!(status.success(), "`{line}` failed with {status}");
     Ok(())
-}
-
-/// Installs what is missing. What only tests need is not worth failing for.
-fn setup(for_tests: bool) -> Result<()> {
-    install(REQUIRED)?;
-    let skipped =
-        |error| eprintln!("xtask: {error:#}; the tests that need it will say that they are skipped");
-    if for_tests {
-        install(FOR_TESTS).unwrap_or_else(skipped);
-        install_services().unwrap_or_else(skipped);
-    }
-    Ok(())
-}
-
-fn install_services() -> Result<()> {
-    // Where systemd runs, a service is started as soon as it is installed; in a container it is not.
-    if !Path::new("/run/systemd/system").exists() {
-        return install(SERVICES_FOR_TESTS);
-    }
-    let missing = SERVICES_FOR_TESTS.iter().find(|package| !on_path(package.program));
-    if let Some(Package { name, program, need }) = missing {
-        bail!(
-            "`{program}` is missing ({need}), and not installed, as that would start it here: sudo apt-get install {name}"
-        );
-    }
-    Ok(())
-}
-
-fn install(packages: &[Package]) -> Result<()> {
-    let missing: Vec<&Package> = packages.iter().filter(|package| !on_path(package.program)).collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let names: Vec<&str> = missing.iter().map(|package| package.name).collect();
-    for package in &missing {
-        eprintln!("xtask: `{}` is missing ({}): installing {}", package.program, package.need, package.name);
-    }
-    let by_hand = format!("sudo apt-get install -y {}", names.join(" "));
-    apt_get(&["update", "-qq"])
-        .and_then(|()| {
-            let mut args = vec!["install", "-y", "-qq", "--no-install-recommends"];
-            args.extend(&names);
-            apt_get(&args)
-        })
-        .with_context(|| {
-            format!("missing system packages: {}; install them with: {by_hand}", names.join(", "))
-        })
-}
-
-fn apt_get(args: &[&str]) -> Result<()> {
-    if !on_path("apt-get") {
-        bail!("this machine has no apt-get");
-    }
-    let mut command = if is_root() {
-        Command::new("apt-get")
-    } else {
-        let mut command = Command::new("sudo");
-        if !std::io::stdin().is_terminal() {
-            // A prompt for a password would hang a script; the error names the command instead.
-            command.arg("-n");
-        }
-        command.args(["DEBIAN_FRONTEND=noninteractive", "apt-get"]);
-        command
-    };
-    succeed(command.args(args).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null()))
-}
-
-fn is_root() -> bool {
-    use std::os::unix::fs::MetadataExt;
-    std::fs::metadata("/proc/self").is_ok_and(|metadata| metadata.uid() == 0)
-}
-
-/// Whether `program` is on the path, or where administrators' programs are, which an ordinary user's path may lack.
-fn on_path(program: &str) -> bool {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let administrators = ["/usr/sbin", "/sbin", "/usr/local/sbin"].map(PathBuf::from);
-    env::split_paths(&path).chain(administrators).any(|directory| directory.join(program).is_file())
 }

@@ -8,10 +8,11 @@ use labrys_nemesis::{
     ClockChange, ClockMeans, DaemonSpec, Effect, Fault, FaultReport, Libfaketime, Nodes, Patience,
     find_libfaketime,
 };
+use labrys_prerequisites::requires;
 
 use crate::bench::{Bench, effects};
 use crate::local_host::idle_daemon;
-use crate::namespaces::{skip, wait_for};
+use crate::namespaces::wait_for;
 
 /// A script that repeatedly prints its clock in microseconds.
 const CLOCK_PRINTER: &str = "while :; do echo \"${EPOCHREALTIME/[.,]/}\"; sleep 0.005; done";
@@ -33,13 +34,10 @@ struct ClockReading {
     latest_us: i64,
 }
 
-/// A node whose daemon is this program under libfaketime. `None`, and a line that says so, where there is none.
-fn under_libfaketime(program: &str, args: &[&str]) -> Option<Bench> {
+/// A node whose daemon is this program under libfaketime.
+fn under_libfaketime(program: &str, args: &[&str]) -> Bench {
     static BENCHES: AtomicU32 = AtomicU32::new(0);
-    let Ok(library) = find_libfaketime() else {
-        skip("clock", "there is no libfaketime here (apt-get install faketime)");
-        return None;
-    };
+    let library = find_libfaketime().expect("libfaketime is installed");
     let number = BENCHES.fetch_add(1, Ordering::Relaxed);
     let shared = format!("labrys-test-{}-{number}", std::process::id());
     let mut bench = Bench::running(|place| {
@@ -50,14 +48,14 @@ fn under_libfaketime(program: &str, args: &[&str]) -> Option<Bench> {
     });
     // A small drift takes long to measure on a busy machine.
     bench.config.patience = Patience { settle_ms: 60_000, ..Patience::default() };
-    Some(bench)
+    bench
 }
 
 /// Starts [`CLOCK_PRINTER`] under libfaketime.
-fn clock_printer() -> Option<Bench> {
-    let bench = under_libfaketime("bash", &["-c", CLOCK_PRINTER])?;
+fn clock_printer() -> Bench {
+    let bench = under_libfaketime("bash", &["-c", CLOCK_PRINTER]);
     bench.printed();
-    Some(bench)
+    bench
 }
 
 impl Bench {
@@ -113,9 +111,10 @@ fn left_us(report: &FaultReport) -> i64 {
     }
 }
 
+#[requires("faketime")]
 #[test]
 fn the_clock_of_a_program_under_libfaketime_jumps_drifts_freezes_and_goes_on() {
-    let Some(bench) = clock_printer() else { return };
+    let bench = clock_printer();
     bench.assert_ahead(0, 0);
     bench.with_nemesis(|nemesis| {
         let report = nemesis.apply(0, clock(ClockChange::JumpMs(3_600_000))).unwrap();
@@ -146,9 +145,10 @@ fn the_clock_of_a_program_under_libfaketime_jumps_drifts_freezes_and_goes_on() {
     });
 }
 
+#[requires("faketime")]
 #[test]
 fn of_two_clock_faults_the_stronger_one_counts_and_then_the_other_one() {
-    let Some(bench) = clock_printer() else { return };
+    let bench = clock_printer();
     bench.with_nemesis(|nemesis| {
         wrong(&nemesis.apply(0, clock(ClockChange::DriftPercent(-50))).unwrap());
         wrong(&nemesis.apply(1, clock(ClockChange::Freeze)).unwrap());
@@ -172,9 +172,10 @@ fn of_two_clock_faults_the_stronger_one_counts_and_then_the_other_one() {
     assert!(course.contains(" x1000e-3\n") && course.contains("\"jumps\":{}"), "{course}");
 }
 
+#[requires("faketime")]
 #[test]
 fn a_restarted_program_keeps_its_clock_and_a_killed_one_shows_no_effect() {
-    let Some(bench) = clock_printer() else { return };
+    let bench = clock_printer();
     bench.with_nemesis(|nemesis| {
         nemesis.apply(0, clock(ClockChange::JumpMs(3_600_000))).unwrap();
         nemesis.apply(1, Fault::Kill { target: vec!["n1".to_owned()] }).unwrap();
@@ -196,10 +197,11 @@ fn a_restarted_program_keeps_its_clock_and_a_killed_one_shows_no_effect() {
     });
 }
 
+#[requires("faketime")]
 #[test]
 fn a_program_that_has_not_loaded_the_library_is_refused_and_nothing_is_changed() {
     // `env -i` clears `LD_PRELOAD`.
-    let Some(mut bench) = under_libfaketime("env", &["-i", "sleep", "3600"]) else { return };
+    let mut bench = under_libfaketime("env", &["-i", "sleep", "3600"]);
     let process = bench.daemon();
     let name = || std::fs::read_to_string(Path::new("/proc").join(process.pid.to_string()).join("comm")).ok();
     wait_for("the program to begin", || name().filter(|name| name.trim() == "sleep"));

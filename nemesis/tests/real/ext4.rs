@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use labrys_prerequisites::requires;
 use labrys_nemesis::{
     DaemonSpec, DiskFault, DiskKind, Effect, Fault, Host as _, Lost, Nodes, PowerLoss, ProcessState, Signal,
 };
@@ -31,6 +32,7 @@ fn append(path: &Path, content: &[u8]) {
     OpenOptions::new().append(true).open(path).unwrap().write_all(content).unwrap();
 }
 
+#[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn ext4_loses_what_was_not_synced_and_only_the_process_of_the_node_is_killed() {
     on_an_ext4(|stage| {
@@ -70,6 +72,7 @@ fn last_synced(stage: &Stage<'_>) -> u64 {
     last_synced.try_into().map_or(0, u64::from_le_bytes)
 }
 
+#[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync() {
     const NAME: &str = "ext4::acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync";
@@ -100,6 +103,7 @@ fn acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync() {
     });
 }
 
+#[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn two_overlapping_power_cuts_are_one_and_the_last_to_end_restores_the_power() {
     on_an_ext4(|stage| {
@@ -115,6 +119,7 @@ fn two_overlapping_power_cuts_are_one_and_the_last_to_end_restores_the_power() {
     });
 }
 
+#[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn unsupported_faults_are_refused_and_change_nothing() {
     on_an_ext4(|stage| {
@@ -132,6 +137,7 @@ fn unsupported_faults_are_refused_and_change_nothing() {
     });
 }
 
+#[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn a_disk_without_its_process_still_works_and_is_removed_with_its_evidence() {
     on_an_ext4(|stage| {
@@ -153,6 +159,7 @@ fn a_disk_without_its_process_still_works_and_is_removed_with_its_evidence() {
     });
 }
 
+#[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn a_node_without_power_whose_disk_was_killed_is_started_on_what_is_there() {
     on_an_ext4(|stage| {

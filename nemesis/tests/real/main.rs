@@ -1,8 +1,7 @@
 //! The nemesis on real processes, real network namespaces and real packets.
 //!
 //! Tests that need namespaces run themselves again inside new user, network, mount and process namespaces, which the
-//! kernel takes away, with all that is in them, when the test ends. Where these cannot be made, a line says so and the test
-//! is skipped.
+//! kernel takes away, with all that is in them, when the test ends.
 //!
 //! What takes a process of its own (a disk, a nemesis whose parent is killed) is this program again, in a [`namespaces::role`].
 

@@ -1,6 +1,5 @@
 //! Helpers: re-executing a test in new namespaces, a second network namespace, helper roles of this binary, and polling.
 
-use std::io::Write as _;
 use std::net::IpAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -69,16 +68,12 @@ fn is_inside() -> bool {
     })
 }
 
-/// Runs `body`, which is the test called `name` (with its module), inside new namespaces; skips it, visibly, if there can be
-/// none.
+/// Runs `body`, which is the test called `name` (with its module), inside new namespaces.
 pub fn inside_namespaces(name: &str, body: impl FnOnce()) {
     if is_inside() {
         return body();
     }
-    match working_unshare() {
-        Some(unshare) => run_inside(unshare, name),
-        None => skip(name, "no namespaces with iptables and veth can be made here"),
-    }
+    run_inside(working_unshare().expect("namespaces with iptables and veth can be created"), name);
 }
 
 /// The same without a user namespace, where a real file system can be mounted. When it is over, no loop device has a file of the test's.
@@ -89,9 +84,7 @@ pub fn inside_namespaces_of_root(name: &str, body: impl FnOnce()) {
     let directory = tempfile::tempdir().unwrap();
     let mut unshare = unshare(&[]);
     unshare.env("TMPDIR", directory.path());
-    if !works(&mut unshare, EXT4_PROBE) {
-        return skip(name, "it takes root, mkfs.ext4 and loop devices to mount a real file system");
-    }
+    assert!(works(&mut unshare, EXT4_PROBE), "mounting ext4 requires root, mkfs.ext4 and loop devices");
     let mut inside = self::unshare(&[]);
     inside.env("TMPDIR", directory.path());
     run_inside(inside, name);
@@ -103,11 +96,6 @@ pub fn loop_files(directory: &Path) -> Vec<String> {
     let devices = std::fs::read_dir("/sys/block").unwrap().map(|device| device.unwrap().path());
     let files = devices.filter_map(|device| std::fs::read_to_string(device.join("loop/backing_file")).ok());
     files.filter(|file| Path::new(file).starts_with(directory)).collect()
-}
-
-pub fn skip(name: &str, why: &str) {
-    // Not by a macro, whose output the test runner would hide.
-    let _ = std::io::stderr().write_all(format!("SKIPPED {name}: {why}\n").as_bytes());
 }
 
 fn run_inside(mut unshare: Command, name: &str) {

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::path::Path;
 
+use labrys_prerequisites::requires;
 use labrys_nemesis::{Effect, Fault, FaultReport, Host, LinkFault, Nodes, Patience, heal};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::bench::{Nemesis, as_hosts, effects, processes_with};
 use crate::local_host::LocalHost;
-use crate::namespaces::{TwoHosts, inside_namespaces, skip, test_of, wait_for};
+use crate::namespaces::{TwoHosts, inside_namespaces, test_of, wait_for};
 use crate::partition::{in_network_of, receive, send, udp_socket_on};
 
 /// Runs `body` on two hosts inside namespaces.
@@ -25,9 +25,6 @@ pub fn on_two_hosts_of(version_6: bool, body: impl FnOnce(&TwoHosts)) {
 }
 
 fn in_test(name: &str, version_6: bool, body: impl FnOnce(&TwoHosts)) {
-    if version_6 && !Path::new("/proc/sys/net/ipv6").exists() {
-        return skip(name, "this kernel has no IPv6");
-    }
     inside_namespaces(name, || {
         let hosts = TwoHosts::new(version_6);
         for host in [&hosts.first, &hosts.second] {
@@ -233,6 +230,7 @@ fn every_message_is_lost_duplicated_late_or_reset_and_counted() {
     });
 }
 
+#[requires("IPv6")]
 #[test]
 fn every_message_over_ipv6_is_affected_in_the_same_way() {
     on_two_hosts_of(true, |hosts| {

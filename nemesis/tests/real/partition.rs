@@ -4,6 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use labrys_prerequisites::requires;
 use labrys_nemesis::{Cut, Fault, Host, Link, Nodes};
 use nix::sched::{CloneFlags, setns};
 
@@ -76,6 +77,7 @@ fn packets_are_lost_in_the_cut_direction_only_and_the_counters_prove_it() {
     on_two_hosts(|hosts| check_udp(hosts, "iptables-save", "iptables"));
 }
 
+#[requires("IPv6")]
 #[test]
 fn packets_over_ipv6_are_lost_as_well() {
     on_two_hosts_of(true, |hosts| check_udp(hosts, "ip6tables-save", "ip6tables"));

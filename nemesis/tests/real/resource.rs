@@ -1,9 +1,10 @@
 //! Processes short of a processor or of memory: what is asserted is what the kernel says that they had, and that nothing is left.
 //!
-//! Cases of memory are run twice: where control groups can be made, if this machine has any that root inside may write, and where there are none.
+//! Memory limits are tested with and without control groups.
 
 use std::path::{Path, PathBuf};
 
+use labrys_prerequisites::requires;
 use labrys_nemesis::{
     DaemonSpec, Effect, Fault, FaultReport, Host, LimitMechanism, Nodes, ProcessState, ResourceFault,
 };
@@ -13,36 +14,27 @@ use nix::unistd::Pid;
 
 use crate::bench::{Bench, effects, processes_with};
 use crate::local_host::{idle_daemon, stat_of};
-use crate::namespaces::{inside_namespaces, skip, test_of, wait_for};
+use crate::namespaces::{inside_namespaces, test_of, wait_for};
 
 /// Daemons: a busy loop, and one that allocates without bound once the file `go` exists.
 const BUSY: &str = "while :; do :; done";
 const GROWING: &str = "while [ ! -e go ]; do sleep 0.01; done; x=0123456789abcdef; while :; do x=$x$x; done";
 
-/// Runs `body`, a closure in the test, on a node whose memory is taken: with control groups, if there can be any, and without.
-fn with_and_without_groups(body: impl Fn(&Bench, bool)) {
-    let name = test_of(&body);
-    inside_namespaces(name, || {
-        if groups_can_be_made() {
-            run(GROWING, |bench| body(bench, true));
-        } else {
-            skip(name, "no control groups can be made here; without them it is run");
+/// Runs `body`, a closure in the test, on a node that keeps allocating memory, with or without control groups.
+fn with_growing_process(has_groups: bool, body: impl Fn(&Bench)) {
+    inside_namespaces(test_of(&body), || {
+        if !has_groups {
+            // Hides the control groups from this process and its children.
+            let status = std::process::Command::new("mount").args(["-t", "tmpfs", "none", "/sys"]).status();
+            assert!(status.unwrap().success());
         }
-        // Whatever is mounted there is out of sight for this process, and for those that it starts.
-        let status = std::process::Command::new("mount").args(["-t", "tmpfs", "none", "/sys"]).status();
-        assert!(status.unwrap().success());
-        run(GROWING, |bench| body(bench, false));
+        run(GROWING, body);
     });
 }
 
 /// Runs `body` on a node with a busy daemon.
 fn with_busy_process(body: impl Fn(&Bench)) {
     inside_namespaces(test_of(&body), || run(BUSY, body));
-}
-
-fn groups_can_be_made() -> bool {
-    let probe = Path::new("/sys/fs/cgroup/memory/labrys-probe");
-    std::fs::create_dir(probe).and_then(|()| std::fs::remove_dir(probe)).is_ok()
 }
 
 fn run(script: &str, body: impl FnOnce(&Bench)) {
@@ -231,9 +223,18 @@ fn a_cpu_limit_is_undone_from_the_journal_alone_even_if_its_process_was_killed()
     });
 }
 
+#[requires("cgroup v1")]
 #[test]
-fn a_process_that_exceeds_its_memory_limit_ends_and_is_started_again() {
-    with_and_without_groups(|bench, has_groups| {
+fn a_process_over_its_memory_limit_is_restarted_with_cgroups() {
+    with_growing_process(true, |bench| exceed_memory_limit(bench, true));
+}
+
+#[test]
+fn a_process_over_its_memory_limit_is_restarted_without_cgroups() {
+    with_growing_process(false, |bench| exceed_memory_limit(bench, false));
+}
+
+fn exceed_memory_limit(bench: &Bench, has_groups: bool) {
         let go = bench.host.directory.join("go");
         bench.with_nemesis(|nemesis| {
             let report = nemesis.apply(0, short_of(ResourceFault::MemoryMarginKib(4_096))).unwrap();
@@ -258,26 +259,33 @@ fn a_process_that_exceeds_its_memory_limit_ends_and_is_started_again() {
                 .any(|effect| effect.shows_effect() && matches!(effect, Effect::MemoryRefused { .. }));
             assert_eq!(refusals, has_groups, "{effects:?}");
         });
-    });
+}
+
+#[requires("cgroup v1")]
+#[test]
+fn a_process_within_its_memory_limit_survives_with_cgroups() {
+    with_growing_process(true, |bench| stay_within_memory_limit(bench, true));
 }
 
 #[test]
-fn a_process_within_its_memory_limit_goes_on_and_the_limit_is_removed_afterwards() {
-    with_and_without_groups(|bench, _| {
+fn a_process_within_its_memory_limit_survives_without_cgroups() {
+    with_growing_process(false, |bench| stay_within_memory_limit(bench, false));
+}
+
+fn stay_within_memory_limit(bench: &Bench, has_groups: bool) {
         bench.with_nemesis(|nemesis| {
             let limits = || std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
             let (first, before) = (bench.daemon(), limits());
             for (id, kib) in [(0, 65_536), (1, 131_072)] {
                 nemesis.apply(id, short_of(ResourceFault::MemoryMarginKib(kib))).unwrap();
             }
-            assert_eq!(bench.groups().len() + usize::from(limits() != before), 1);
+            assert_eq!((bench.groups().len(), limits() == before), (usize::from(has_groups), has_groups));
             nemesis.undo(0).unwrap();
             assert_eq!(bench.groups().len() + usize::from(limits() != before), 1, "another fault holds it");
             let report = nemesis.undo(1).unwrap();
             assert!(!report.evidence.took_effect, "{report:?}");
             assert_eq!((bench.daemon(), limits()), (first, before));
         });
-    });
 }
 
 #[test]

@@ -1,25 +1,21 @@
 //! Tests the page in headless Chromium, which runs the script and dumps the DOM. The script reports its status in attributes of the
-//! body. Skipped, with a line that says so, where there is no Chromium.
+//! body.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use labrys_prerequisites::requires;
 use labrys_reports::report::Rendered;
 
 use crate::page::hostile;
 use crate::support::{large_run, run, valid_run};
 
-/// The browser, or `None` after saying on standard error, past the test runner's capture, that the test is skipped.
-fn chromium() -> Option<&'static str> {
+fn chromium() -> &'static str {
     let names = ["chromium", "chromium-browser", "google-chrome"];
     let found = names.into_iter().find(|name| {
         Command::new(name).arg("--version").output().is_ok_and(|output| output.status.success())
     });
-    if found.is_none() {
-        let _ = std::io::stderr().write_all(b"SKIPPED: there is no Chromium to open reports in\n");
-    }
-    found
+    found.expect("Chromium is installed")
 }
 
 /// The document after its scripts have run.
@@ -67,9 +63,10 @@ impl Opened {
     }
 }
 
+#[requires("a browser")]
 #[test]
 fn a_valid_run_is_shown_whole() {
-    let Some(browser) = chromium() else { return };
+    let browser = chromium();
     let opened = Opened::page(browser, &valid_run().rendered(), "");
     opened.assert_ready();
     assert_eq!((opened.number("operations"), opened.number("selected-operations")), (400, 400));
@@ -77,9 +74,10 @@ fn a_valid_run_is_shown_whole() {
     assert!(opened.number("drawn") > 300, "{} bars", opened.number("drawn"));
 }
 
+#[requires("a browser")]
 #[test]
 fn a_violation_opens_at_its_key_and_its_window() {
-    let Some(browser) = chromium() else { return };
+    let browser = chromium();
     let run = run();
     let opened = Opened::page(browser, &run.rendered(), "");
     opened.assert_ready();
@@ -90,9 +88,10 @@ fn a_violation_opens_at_its_key_and_its_window() {
     assert!(opened.dom.contains(&format!("key {}, {} of 400 operations", invalid.key, invalid.operations)));
 }
 
+#[requires("a browser")]
 #[test]
 fn a_url_fragment_filters_by_key_and_selects_an_operation() {
-    let Some(browser) = chromium() else { return };
+    let browser = chromium();
     let run = run();
     let rendered = run.rendered();
     let key = Opened::page(browser, &rendered, "#key=1");
@@ -104,26 +103,29 @@ fn a_url_fragment_filters_by_key_and_selects_an_operation() {
     assert!(selected.dom.contains(&format!("<td>#{operation}  ")), "the panel shows the operation");
 }
 
+#[requires("a browser")]
 #[test]
 fn a_hundred_thousand_operations_are_shown() {
-    let Some(browser) = chromium() else { return };
+    let browser = chromium();
     let opened = Opened::page(browser, &large_run().rendered(), "#t=0-40000000000");
     opened.assert_ready();
     assert_eq!(opened.number("operations"), 100_000);
     assert!(opened.number("drawn") > 0);
 }
 
+#[requires("a browser")]
 #[test]
 fn hostile_text_runs_nothing_and_breaks_nothing() {
-    let Some(browser) = chromium() else { return };
+    let browser = chromium();
     let opened = Opened::page(browser, &hostile(), "");
     opened.assert_ready();
     assert_eq!((opened.number("operations"), opened.number("selected-operations")), (1, 1));
 }
 
+#[requires("a browser")]
 #[test]
 fn the_pictures_are_well_formed_xml() {
-    let Some(browser) = chromium() else { return };
+    let browser = chromium();
     for rendered in [hostile(), run().rendered()] {
         let pictures = [rendered.timeline_svg, rendered.latency_svg, rendered.rate_svg];
         for (picture, name) in pictures.iter().zip(["timeline", "latency", "rate"]) {

@@ -23,7 +23,7 @@ fn command(program: &str) -> Command {
 }
 
 pub fn binary() -> Command {
-    command(env!("CARGO_BIN_EXE_labrys-store"))
+    command(env!("CARGO_BIN_EXE_labrys-store-standalone"))
 }
 
 pub fn run(arguments: &[&str]) -> Output {
@@ -60,7 +60,7 @@ impl Node {
 
     /// Starts the binary through the shell `script`, in which `"$@"` is the node's command line.
     pub fn start_in_shell(prefix: &[&str], script: &str, arguments: &[String]) -> Node {
-        let words = [prefix, &["sh", "-c", script, "sh", env!("CARGO_BIN_EXE_labrys-store")]].concat();
+        let words = [prefix, &["sh", "-c", script, "sh", env!("CARGO_BIN_EXE_labrys-store-standalone")]].concat();
         let mut command = command(words[0]);
         command.args(&words[1..]).args(arguments);
         Node::spawn(command)

@@ -1,0 +1,43 @@
+//! `#[requires(...)]` reports a test as ignored on a machine that cannot run it.
+//!
+//! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. So, like Cargo's own test suite, we
+//! probe the machine at compile time. Cargo does not notice newly installed programs: run `touch` on this file afterwards, as
+//! `cargo xtask setup` does. `cargo xtask test --all` runs ignored tests too, which turns a missing prerequisite into a failure.
+
+use std::process::{Command, Stdio};
+
+use proc_macro::TokenStream;
+
+/// Prerequisites other than programs, each with a shell command that succeeds if it is met.
+const PROBES: &[(&str, &str)] = &[
+    ("root", "[ $(id -u) = 0 ]"),
+    ("IPv6", "[ -e /proc/sys/net/ipv6 ]"),
+    ("loop devices", "losetup --find"),
+    ("cgroup v1", "[ -w /sys/fs/cgroup/memory ]"),
+    ("a browser", "command -v chromium || command -v chromium-browser || command -v google-chrome"),
+];
+
+/// Adds `#[ignore]` to a test unless all listed prerequisites are met: `#[requires("root", "sshd")]`.
+///
+/// A prerequisite is a name from `PROBES`, a path relative to the test's package (`"../../shared"`), or a program in `PATH`.
+#[proc_macro_attribute]
+pub fn requires(prerequisites: TokenStream, test: TokenStream) -> TokenStream {
+    let list = prerequisites.to_string();
+    let mut names = list.split(',').map(|name| name.trim().trim_matches('"'));
+    let Some(missing) = names.find(|name| !is_met(name)) else { return test };
+    let mut ignored: TokenStream =
+        format!("#[ignore = \"requires {missing}\"]").parse().expect("prerequisites are string literals");
+    ignored.extend(test);
+    ignored
+}
+
+fn is_met(name: &str) -> bool {
+    let probe = match PROBES.iter().find(|(known, _)| *known == name) {
+        Some((_, probe)) => (*probe).to_owned(),
+        None if name.contains('/') => format!("cd \"$CARGO_MANIFEST_DIR\" && [ -e '{name}' ]"),
+        None => format!("command -v '{name}'"),
+    };
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("PATH=$PATH:/usr/sbin:/sbin; {probe}")]);
+    shell.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
+}

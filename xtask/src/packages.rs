@@ -1,0 +1,105 @@
+//! Installs missing system packages with apt-get.
+
+use std::env;
+use std::fs::File;
+use std::io::IsTerminal;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::SystemTime;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::succeed;
+
+/// A Debian package, and a program whose presence shows that it is installed.
+type Package = (&'static str, &'static str);
+
+const FOR_LABRYS: &[Package] = &[("iproute2", "ip"), ("iptables", "iptables")];
+
+const FOR_TESTS: &[Package] = &[
+    ("chromium", "chromium"),
+    ("curl", "curl"),
+    ("e2fsprogs", "mkfs.ext4"),
+    ("faketime", "faketime"),
+    ("jq", "jq"),
+    ("openssh-client", "ssh"),
+    ("python3", "python3"),
+];
+
+/// Servers that the tests start themselves.
+const SERVERS: &[Package] = &[
+    ("etcd-server", "etcd"),
+    ("nats-server", "nats-server"),
+    ("openssh-server", "sshd"),
+    ("redis-server", "redis-server"),
+    ("redis-sentinel", "redis-sentinel"),
+];
+
+/// Toolchains for the SDKs. They are large, so only `--all` installs them.
+const TOOLCHAINS: &[Package] = &[("default-jdk-headless", "javac"), ("golang-go", "go"), ("nodejs", "node")];
+
+/// Installs what `labrys test` needs.
+pub fn install_for_labrys() -> Result<()> {
+    install(FOR_LABRYS)
+}
+
+/// Installs what the tests need. With `all`, a package that cannot be installed is an error; otherwise its tests are ignored.
+pub fn install_for_tests(all: bool) -> Result<()> {
+    install_for_labrys()?;
+    let toolchains = if all { TOOLCHAINS } else { &[] };
+    for result in [install(FOR_TESTS), install_servers(), install(toolchains)] {
+        match result {
+            Err(error) if !all => eprintln!("xtask: {error:#}. Tests that need them will be ignored"),
+            result => result?,
+        }
+    }
+    Ok(())
+}
+
+/// Under systemd, installing a server also starts it and enables it at boot. Outside CI, that is the user's decision.
+fn install_servers() -> Result<()> {
+    let missing = missing(SERVERS).join(" ");
+    let would_start = Path::new("/run/systemd/system").exists() && env::var_os("CI").is_none();
+    ensure!(
+        missing.is_empty() || !would_start,
+        "not installing servers, because systemd would start them. To install them anyway: sudo apt-get install {missing}"
+    );
+    install(SERVERS)
+}
+
+fn missing(packages: &[Package]) -> Vec<&'static str> {
+    packages.iter().filter(|(_, program)| !is_installed(program)).map(|(name, _)| *name).collect()
+}
+
+fn install(packages: &[Package]) -> Result<()> {
+    let names = missing(packages);
+    if names.is_empty() {
+        return Ok(());
+    }
+    eprintln!("xtask: installing {}", names.join(", "));
+    apt_get(&["update", "-qq"])
+        .and_then(|()| apt_get(&[&["install", "-y", "-qq", "--no-install-recommends"], &names[..]].concat()))
+        .with_context(|| format!("packages are missing (sudo apt-get install {})", names.join(" ")))?;
+    // `#[requires]` probes the machine at compile time, so the tests must be recompiled.
+    let probes = File::options().write(true).open("tests/prerequisites/src/lib.rs")?;
+    Ok(probes.set_modified(SystemTime::now())?)
+}
+
+fn apt_get(args: &[&str]) -> Result<()> {
+    ensure!(is_installed("apt-get"), "this machine has no apt-get");
+    let is_root = std::fs::metadata("/proc/self").is_ok_and(|metadata| metadata.uid() == 0);
+    let mut command = Command::new(if is_root { "env" } else { "sudo" });
+    if !is_root && !std::io::stdin().is_terminal() {
+        // A password prompt would hang a script.
+        command.arg("-n");
+    }
+    succeed(command.args(["DEBIAN_FRONTEND=noninteractive", "apt-get"]).args(args).stdout(Stdio::null()))
+}
+
+/// Looks in `PATH` and in the sbin directories, which an ordinary user's `PATH` may lack.
+fn is_installed(program: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let sbin = ["/usr/sbin", "/sbin", "/usr/local/sbin"].map(PathBuf::from);
+    env::split_paths(&path).chain(sbin).any(|directory| directory.join(program).is_file())
+}
