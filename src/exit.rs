@@ -1,18 +1,19 @@
-//! Exit codes: Jepsen's, so that CI can read them.
+//! Exit codes, which are the same as Jepsen's.
 
 use std::process::ExitCode;
 
 use labrys_checker::verdict::Validity;
+use labrys_harness::runner::is_usage;
 use labrys_reports::summary::Colour;
 
 use crate::output::is_terminal;
 
-/// Wrong usage or configuration.
+/// A usage or input error.
 pub const USAGE: u8 = 254;
 /// The harness or the environment failed.
 pub const ENVIRONMENT: u8 = 255;
 
-/// The code of a verdict: 0 valid, 1 invalid, 2 unknown.
+/// Returns the exit code of a verdict: 0 valid, 1 invalid, 2 unknown.
 pub fn of(validity: Validity) -> u8 {
     match validity {
         Validity::Valid => 0,
@@ -21,21 +22,21 @@ pub fn of(validity: Validity) -> u8 {
     }
 }
 
-/// An error that ends a command, with the code that it ends with.
+/// An error that ends a command, and its exit code.
 #[derive(Debug)]
 pub struct Failure {
     pub code: u8,
-    /// What, where, how to fix it.
+    /// Says what went wrong, where, and how to fix it.
     pub error: anyhow::Error,
 }
 
 impl Failure {
-    /// The user asked for something that cannot be.
+    /// The arguments or the input are invalid.
     pub fn usage(error: impl Into<anyhow::Error>) -> Failure {
         Failure { code: USAGE, error: error.into() }
     }
 
-    /// The machine, a file or the system under test did not do its part.
+    /// The machine, the file system or the system under test failed.
     pub fn environment(error: impl Into<anyhow::Error>) -> Failure {
         Failure { code: ENVIRONMENT, error: error.into() }
     }
@@ -47,21 +48,26 @@ impl Failure {
         Failure { code: of(Validity::Unknown), error }
     }
 
-    /// Says it on standard error, in one paragraph, and gives the code.
+    /// Classifies an error from a run, which either its options or the environment can cause.
+    pub fn of_run(error: anyhow::Error) -> Failure {
+        if is_usage(&error) { Failure::usage(error) } else { Failure::environment(error) }
+    }
+
+    /// Prints the error on standard error and returns its exit code.
     pub fn report(&self) -> ExitCode {
         eprintln!("labrys: {}", in_words(&self.error));
         ExitCode::from(self.code)
     }
 }
 
-/// What is not said to be wrong usage is the machine's doing.
+/// Errors are environment failures unless marked as usage errors.
 impl<E: Into<anyhow::Error>> From<E> for Failure {
     fn from(error: E) -> Failure {
         Failure::environment(error)
     }
 }
 
-/// An error and its causes, `what: why: why`. Many errors name their cause in their own text; it is not said again.
+/// Formats an error as `error: cause: cause`, skipping causes that an outer message already includes.
 pub fn in_words(error: &anyhow::Error) -> String {
     let mut words = String::new();
     for cause in error.chain().map(ToString::to_string) {
@@ -76,10 +82,10 @@ pub fn in_words(error: &anyhow::Error) -> String {
     words
 }
 
-/// What a command ends with.
+/// The exit code of a command, or its error.
 pub type Outcome = Result<u8, Failure>;
 
-/// Whether a result may have colours: only on a terminal, and not if `NO_COLOR` is set.
+/// Enables colours on a terminal, unless `NO_COLOR` is set.
 pub fn colour() -> Colour {
     let wanted = is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     if wanted { Colour::Ansi } else { Colour::Never }
@@ -92,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_that_an_error_names_itself_is_printed_once() {
+    fn a_repeated_cause_is_printed_once() {
         let own = anyhow!("Is a directory").context("/tmp: Is a directory").context("reading the history");
         assert_eq!(in_words(&own), "reading the history: /tmp: Is a directory");
         let plain: anyhow::Error = Err::<(), _>(anyhow!("no space")).context("verdict.json").unwrap_err();

@@ -1,50 +1,48 @@
-//! What the program prints: the result of a command to standard output, everything else to standard error: progress, notes, warnings, errors,
-//! and what a command says of the files that it has written. With `--json`, standard output has the JSON alone, and the text of the result
-//! is on standard error, too.
+//! All output of the program. A command's result goes to standard output; progress, warnings and errors go to standard error. With `--json`,
+//! standard output has only the JSON, and the text of the result moves to standard error.
 //!
-//! The standard macros panic if they cannot write (a full disk behind a redirection, a reader that went away). A verdict must
-//! not be lost for that, so in this crate [`println!`], [`print!`], [`eprintln!`] and [`eprint!`] are the ones below, which go on.
+//! The standard print macros panic if they cannot write, e.g. to a full disk or a closed pipe, which would lose the verdict. This crate
+//! replaces [`println!`], [`print!`], [`eprintln!`] and [`eprint!`] with macros that ignore such errors.
 //!
 //! These macros also sanitize what they print, because almost any message can quote untrusted input: they mask secrets, replace control
 //! characters and CI commands, and shorten long lines. They keep line breaks; wrap a name in [`labrys_sanitize::text::line`] to remove those too.
 
 use std::fmt::Arguments;
-use std::fs;
 use std::io::{self, ErrorKind, IsTerminal, Write};
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
+pub use labrys_campaign::files::write_file;
 use labrys_reports::summary::{Colour, STYLES};
 use labrys_sanitize::{secrets, text};
 use serde::Serialize;
 
 use crate::exit::{Failure, colour, in_words};
 
-/// Whether standard output has the JSON of `--json`.
+/// Whether standard output is reserved for JSON.
 static HAS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// Prints a part of a command's result. Unlike the standard macro, it never panics.
+/// Prints part of a command's result.
 macro_rules! print {
     ($($argument:tt)*) => { $crate::output::print_result(format_args!($($argument)*)) };
 }
 
-/// The same, and a new line.
+/// Like [`print!`], with a newline.
 macro_rules! println {
     ($($argument:tt)*) => { $crate::output::print_result(format_args!("{}\n", format_args!($($argument)*))) };
 }
 
-/// The standard macro, but it never panics: a message that cannot be written is not a reason to stop.
+/// Prints to standard error.
 macro_rules! eprint {
     ($($argument:tt)*) => { $crate::output::print_text(format_args!($($argument)*)) };
 }
 
-/// The same, and a new line.
+/// Like [`eprint!`], with a newline.
 macro_rules! eprintln {
     ($($argument:tt)*) => { $crate::output::print_text(format_args!("{}\n", format_args!($($argument)*))) };
 }
 
-/// Writes to standard error, if that can be done.
+/// Writes to standard error, ignoring errors.
 pub fn print_text(text: Arguments<'_>) {
     print_unsanitized(&sanitized(&text.to_string()));
 }
@@ -70,12 +68,12 @@ fn sanitized_with_styles(text: &str) -> String {
     styled + &sanitized(rest)
 }
 
-/// Keeps standard output for the JSON of `--json`: the text of results goes to standard error from now on.
+/// Reserves standard output for JSON. From now on, results as text go to standard error.
 pub fn keep_for_json() {
     HAS_JSON.store(true, Ordering::Relaxed);
 }
 
-/// Writes a part of the result for people. If that fails, the exit code still has the verdict.
+/// Writes part of a result as text. A failure is only a warning, because the exit code still carries the verdict.
 pub fn print_result(text: Arguments<'_>) {
     let text = match colour() {
         Colour::Ansi => sanitized_with_styles(&text.to_string()),
@@ -88,20 +86,9 @@ pub fn print_result(text: Arguments<'_>) {
     }
 }
 
-/// Whether results for people go to a terminal.
+/// Returns whether results as text go to a terminal.
 pub fn is_terminal() -> bool {
     if HAS_JSON.load(Ordering::Relaxed) { io::stderr().is_terminal() } else { io::stdout().is_terminal() }
-}
-
-/// Writes a file and creates its directory if necessary. A symbolic link at `file` is replaced, not followed.
-///
-/// # Errors
-/// If it cannot be written; they name the file.
-pub fn write_file(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
-    let directory = file.parent().unwrap_or(Path::new(""));
-    fs::create_dir_all(directory)
-        .and_then(|()| labrys_sanitize::fs::write(file, content))
-        .with_context(|| file.display().to_string())
 }
 
 pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
@@ -110,7 +97,7 @@ pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     print(text.as_bytes())
 }
 
-/// Prints `text` on standard output without sanitizing it. A reader that has gone away has read enough.
+/// Writes `text` to standard output without sanitizing it. A closed pipe is not an error.
 pub fn print(text: &[u8]) -> Result<(), Failure> {
     let mut output = io::stdout().lock();
     match output.write_all(text).and_then(|()| output.flush()) {

@@ -1,10 +1,11 @@
-//! [`Pipeline`]: the results of a command for a CI pipeline, as files, and on GitHub as annotations and a summary of the job.
+//! Results for CI: JUnit, SARIF and Markdown files, and annotations and a job summary on GitHub.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use labrys_campaign::files::from_here;
 use labrys_checker::verdict::Validity;
 use labrys_reports::ci::{Suite, annotations, junit, markdown, sarif};
 use labrys_sanitize::secrets::mask;
@@ -13,15 +14,15 @@ use tempfile::NamedTempFile;
 use crate::exit::{self, Failure, Outcome};
 use crate::output::{print_unsanitized, write_file};
 
-/// The variable that is `true` in the jobs of GitHub Actions.
-pub const GITHUB: &str = "GITHUB_ACTIONS";
-/// The variable with the file to which a step appends its summary.
+/// Set to `true` by GitHub Actions.
+const GITHUB: &str = "GITHUB_ACTIONS";
+/// Names the file to which a step appends its summary.
 const GITHUB_SUMMARY: &str = "GITHUB_STEP_SUMMARY";
 
-/// Files for CI pipelines.
+// Not a doc comment, which clap would use as the description of a command.
 #[derive(Debug, Default, clap::Args)]
 pub struct PipelineFiles {
-    /// Write the results as JUnit XML, for GitLab, Jenkins and others; see docs/ci.md
+    /// Write the results as JUnit XML; see docs/ci.md
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
     /// Write violations and unknown results as SARIF
@@ -30,19 +31,20 @@ pub struct PipelineFiles {
     /// Write a summary as Markdown
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
-    /// The results as JSON, from the process inside the namespaces to the process outside
+    /// File in which the process inside the namespaces passes its results to its parent
     #[arg(long, hide = true, value_name = "FILE")]
     results: Option<PathBuf>,
 }
 
 impl PipelineFiles {
-    /// The files that will be written, with their options.
+    /// Returns the requested files, each with the name of its option.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let files = [("--junit", &self.junit), ("--sarif", &self.sarif), ("--markdown", &self.markdown)];
         files.into_iter().filter_map(|(option, file)| Some((option, file.as_deref()?)))
     }
 }
 
+/// Collects the results of a command, and writes them when it ends.
 pub struct Pipeline<'a> {
     files: &'a PipelineFiles,
     suites: Vec<Suite>,
@@ -53,7 +55,12 @@ impl<'a> Pipeline<'a> {
         Pipeline { files, suites: Vec::new() }
     }
 
-    /// Adds results. Their paths become relative to the working directory, like the paths of artifacts.
+    /// Returns whether the results will be written anywhere.
+    pub fn is_wanted(&self) -> bool {
+        self.files.named().next().is_some() || is_on_github()
+    }
+
+    /// Adds results, with paths relative to the working directory like those of CI artifacts.
     pub fn add(&mut self, suite: Suite) {
         if !suite.cases.is_empty() {
             let (file, report) = (from_here(&suite.file), from_here(&suite.report));
@@ -61,11 +68,11 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// A file in `directory` for the results of a process inside the namespaces; `None` if they are not needed. The usual directories for
-    /// temporary files may be hidden inside.
+    /// Creates a file for the results of the process inside the namespaces, if they are needed. It is in `directory`, because the temporary
+    /// directory may be hidden from that process.
     pub fn file_for_inside(&self, directory: &Path) -> Result<Option<NamedTempFile>, Failure> {
         let is_inside = self.files.results.is_some();
-        if is_inside || (self.files.named().next().is_none() && !is_on_github()) {
+        if is_inside || !self.is_wanted() {
             return Ok(None);
         }
         let file = fs::create_dir_all(directory).and_then(|()| NamedTempFile::new_in(directory));
@@ -81,10 +88,10 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Writes all files. An error of the command is a result, too. An interrupted command never succeeds.
+    /// Writes all files. If the command failed, its error is one of the results. An interrupted command never succeeds.
     ///
     /// # Errors
-    /// That of the command, or that of a file that cannot be written, unless there is a violation.
+    /// See [`after_writing`].
     pub fn finish(mut self, outcome: Outcome) -> Outcome {
         let outcome = match outcome {
             Ok(0) if labrys_harness::interrupt::received().is_some() => Err(Failure::interrupted()),
@@ -96,7 +103,7 @@ impl<'a> Pipeline<'a> {
         after_writing(self.write(), outcome)
     }
 
-    /// One error names all files that cannot be written; the others are written.
+    /// Writes as many files as possible. The error names all that failed.
     fn write(&self) -> anyhow::Result<()> {
         if let Some(file) = &self.files.results {
             return write_file(file, serde_json::to_string(&self.suites)?);
@@ -115,7 +122,7 @@ impl<'a> Pipeline<'a> {
         Ok(())
     }
 
-    /// GitHub reads annotations from both outputs. Standard output belongs to `--json`.
+    /// Annotations go to standard error, which GitHub also reads, because `--json` needs standard output.
     fn show_on_github(&self) {
         print_unsanitized(&mask(&annotations(&self.suites)));
         let Some(summary) = std::env::var_os(GITHUB_SUMMARY).map(PathBuf::from) else { return };
@@ -128,7 +135,7 @@ impl<'a> Pipeline<'a> {
     }
 }
 
-/// The outcome of a command that has also written files. A violation, and an error of the command, count more than a missing file.
+/// Combines the outcome of a command with that of writing its files. A violation or an error of the command takes precedence.
 pub fn after_writing(written: anyhow::Result<()>, outcome: Outcome) -> Outcome {
     let Err(error) = written else { return outcome };
     match outcome {
@@ -142,10 +149,4 @@ pub fn after_writing(written: anyhow::Result<()>, outcome: Outcome) -> Outcome {
 
 fn is_on_github() -> bool {
     std::env::var_os(GITHUB).is_some_and(|value| value == "true")
-}
-
-/// The path as seen from the working directory.
-pub fn from_here(path: impl AsRef<Path>) -> String {
-    let (here, path) = (std::env::current_dir().unwrap_or_default(), path.as_ref());
-    path.strip_prefix(here).unwrap_or(path).display().to_string()
 }

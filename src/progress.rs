@@ -1,4 +1,4 @@
-//! Live progress of a run: one line, redrawn on a terminal; a line every few seconds elsewhere.
+//! Progress on standard error: one redrawn line on a terminal, otherwise a line every few seconds.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -7,20 +7,31 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use labrys_harness::progress::{Phase, Progress};
 use tokio::sync::watch;
 
-const REDRAW: Duration = Duration::from_millis(200);
-/// How often a line is printed where there is no terminal.
-const PRINT: Duration = Duration::from_secs(5);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Shows what comes through `updates` until its sender is dropped.
+/// Returns a progress bar that counts `items`, up to `total` if that is known. It is drawn only on a terminal.
+pub fn counter(total: Option<u64>, items: &str) -> ProgressBar {
+    let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr());
+    let position = if total.is_some() { "{pos}/{len}" } else { "{pos}" };
+    if let Ok(style) =
+        ProgressStyle::with_template(&format!("{{spinner}} {position} {items}  {{elapsed}}  {{msg}}"))
+    {
+        bar.set_style(style);
+    }
+    bar.enable_steady_tick(REDRAW_INTERVAL);
+    bar
+}
+
+/// Shows the progress of a run until the sender of `updates` is dropped.
 pub async fn show(mut updates: watch::Receiver<Progress>) {
     let terminal = std::io::stderr().is_terminal();
     let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
-    // Both are constants of ours; a malformed one would show in the first run.
     if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg}") {
         bar.set_style(style);
     }
     let (mut phase, mut warned) = (None, 0);
-    let mut ticker = tokio::time::interval(if terminal { REDRAW } else { PRINT });
+    let mut ticker = tokio::time::interval(if terminal { REDRAW_INTERVAL } else { LOG_INTERVAL });
     loop {
         tokio::select! {
             changed = updates.changed() => {

@@ -149,14 +149,16 @@ fn a_run_that_fails_fast_stops_at_the_violation_that_it_names_and_records_that()
 }
 
 #[test]
-fn a_repeated_run_ends_with_the_share_that_fails_and_does_not_suggest_to_repeat_it() {
+fn concurrent_repetitions_count_the_failures_and_show_the_first() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
-    let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none --seed 5 --repeat 2";
-    let finished = run(directory.path(), &format!("test --swarm false {options}")).expect_code(INVALID);
-    let printed = finished.expect_words(&["2 of 2 runs with seed 5 were invalid"]).printed();
-    assert_eq!(printed.matches("INVALID  labrys").count(), 2, "{printed}");
-    assert!(!printed.contains("\nnext "), "{printed}");
+    let options =
+        "--defect follower-read --fail-fast --time-limit 600s --nemesis none --seed 5 --repeat 2 --jobs 2";
+    let finished =
+        run(directory.path(), &format!("test --swarm false --nodes 3 {options}")).expect_code(INVALID);
+    let printed = finished.expect_words(&["2 runs in ", "seed 5: 2 invalid"]).printed();
+    assert_eq!(printed.matches("INVALID  labrys").count(), 1, "{printed}");
+    assert_eq!(common::names_in(directory.path().join("labrys-runs/labrys")).len(), 2);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Runs one after the other under one supervisor: none leaves anything for the next, and neither the supervisor nor the harness of a run
+//! Runs one after the other under one parent: none leaves anything for the next, and neither the parent nor the harness of a run
 //! collects descriptors.
 
 mod common;
@@ -47,36 +47,28 @@ fn many_runs_one_after_the_other_leak_no_process_descriptor_mount_namespace_or_m
         "--nemesis-interval",
         "500ms",
     ]);
-    let mut child = command.stderr(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
-    let supervisor = child.id();
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let parent = child.id();
     let (finished, when_finished) = mpsc::channel();
-    let watcher = std::thread::spawn(move || watch_harnesses(supervisor, &when_finished));
-    let lines = BufReader::new(child.stderr.take().unwrap()).lines();
-    let (mut seen, mut all) = (Vec::new(), String::new());
+    let watcher = std::thread::spawn(move || watch_harnesses(parent, &when_finished));
+    let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut all = String::new();
     for line in lines.map_while(Result::ok) {
-        // The harness prints this. Its supervisor waits, and goes on to until it has ended.
-        if line.starts_with("seed ") {
-            seen.push(Sample::of(supervisor));
-        }
         all.push_str(&line);
         all.push('\n');
     }
     let status = child.wait().unwrap();
     drop(finished);
-    let harnesses = watcher.join().unwrap();
+    let (seen, harnesses): (Vec<Sample>, Vec<Vec<Sample>>) = watcher.join().unwrap().into_iter().unzip();
     assert_eq!(status.code(), Some(0), "{all}");
     assert_eq!(seen.len() as u64, runs, "{all}");
     assert!(seen.iter().all(Sample::is_of_a_process), "{seen:?}");
-    // From the second run on everything is there that the supervisor needs for itself.
+    // From the second run on everything is there that the parent needs for itself.
     let settled = &seen[1.min(seen.len() - 1)..];
     for sample in settled {
-        assert_eq!(sample.descriptors, settled[0].descriptors, "descriptors of the supervisor: {seen:?}");
-        assert!(
-            sample.resident_kib <= settled[0].resident_kib + SLACK_KIB,
-            "memory of the supervisor: {seen:?}"
-        );
+        assert_eq!(sample.descriptors, settled[0].descriptors, "descriptors of the parent: {seen:?}");
+        assert!(sample.resident_kib <= settled[0].resident_kib + SLACK_KIB, "memory of the parent: {seen:?}");
     }
-    assert_eq!(harnesses.len() as u64, runs, "harnesses seen");
     for (number, samples) in harnesses.iter().enumerate() {
         let most = |samples: &[Sample]| samples.iter().map(|sample| sample.descriptors).max().unwrap_or(0);
         let (early, late) = (most(&samples[..samples.len() / 2]), most(&samples[samples.len() / 2..]));
@@ -108,25 +100,32 @@ impl Sample {
     }
 }
 
-/// What is seen of the harness of each run, in order, until the other end of the channel is gone.
-fn watch_harnesses(supervisor: u32, finished: &mpsc::Receiver<()>) -> Vec<Vec<Sample>> {
-    let mut harnesses: Vec<(u32, Vec<Sample>)> = Vec::new();
+/// Samples each run until `finished` is closed. Returns the last sample of the parent and all samples of the harness, by run.
+fn watch_harnesses(parent: u32, finished: &mpsc::Receiver<()>) -> Vec<(Sample, Vec<Sample>)> {
+    let mut runs: Vec<(u32, Vec<(Sample, Sample)>)> = Vec::new();
     while finished.recv_timeout(BETWEEN_SAMPLES) == Err(mpsc::RecvTimeoutError::Timeout) {
-        // The supervisor's child is the first process of the run's namespaces; the harness is its child that was given the options.
-        let harness = first_child(supervisor).and_then(first_child).filter(is_harness);
-        let Some((harness, sample)) = harness.map(|pid| (pid, Sample::of(pid))) else { continue };
-        match harnesses.last_mut() {
-            _ if !sample.is_of_a_process() => {}
-            Some((pid, samples)) if *pid == harness => samples.push(sample),
-            _ => harnesses.push((harness, vec![sample])),
+        // The process tree is: parent, supervisor, init, harness.
+        let harness = first_child(parent).and_then(first_child).and_then(first_child).filter(is_harness);
+        let Some(harness) = harness else { continue };
+        // The parent comes first: if the harness is still alive afterwards, the parent was waiting for it.
+        let samples = (Sample::of(parent), Sample::of(harness));
+        match runs.last_mut() {
+            _ if !samples.1.is_of_a_process() => {}
+            Some((pid, all)) if *pid == harness => all.push(samples),
+            _ => runs.push((harness, vec![samples])),
         }
     }
-    harnesses.into_iter().map(|(_, samples)| samples).collect()
+    let split = |(_, samples): (u32, Vec<(Sample, Sample)>)| {
+        (samples[samples.len() - 1].0, samples.iter().map(|(_, harness)| *harness).collect())
+    };
+    runs.into_iter().map(split).collect()
 }
 
 fn first_child(pid: u32) -> Option<u32> {
-    let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).ok()?;
-    children.split_ascii_whitespace().next()?.parse().ok()
+    names_in(format!("/proc/{pid}/task")).iter().find_map(|thread| {
+        let children = fs::read_to_string(format!("/proc/{pid}/task/{thread}/children")).ok()?;
+        children.split_ascii_whitespace().next()?.parse().ok()
+    })
 }
 
 fn is_harness(pid: &u32) -> bool {

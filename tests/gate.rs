@@ -1,4 +1,4 @@
-//! `labrys gate`, `labrys merge`, `labrys submit` and `labrys worker`, with simulated campaigns.
+//! `labrys gate`, `labrys gate merge`, `labrys gate submit` and `labrys gate worker`, with simulated campaigns.
 
 mod common;
 
@@ -16,7 +16,7 @@ use tokio_stream::StreamExt as _;
 /// Two campaigns that differ in a defect, which each of their runs shows.
 const GATE: &str = r#"
 budget = "10m"
-runs = 3
+test-count = 3
 shrink-runs = 10
 
 [campaigns.correct]
@@ -35,7 +35,7 @@ nemesis = ["none"]
 defect = ["follower-acks-before-fsync"]
 "#;
 
-/// The summary of `labrys gate` or `labrys merge`, which must end with this exit code.
+/// The summary of `labrys gate` or `labrys gate merge`, which must end with this exit code.
 fn summary(directory: &Path, code: i32, arguments: &str) -> Value {
     let mut command = labrys(directory, &format!("{arguments} --json"));
     // Only a campaign with real nodes needs it.
@@ -98,9 +98,9 @@ fn shards_come_to_the_same_as_the_whole_and_a_missing_one_is_named() {
     for shard in [1, 2] {
         gate(directory, 0, &format!("--shard {shard}/2 --out shard-{shard}"));
     }
-    let merged = summary(directory, 0, "merge shard-1 shard-2 shard-1");
+    let merged = summary(directory, 0, "gate merge shard-1 shard-2 shard-1");
     assert_eq!(merged["campaigns"], whole["campaigns"]);
-    run(directory, "merge shard-2").expect_code(ENVIRONMENT).expect_words(&["missing shards: 1"]);
+    run(directory, "gate merge shard-2").expect_code(ENVIRONMENT).expect_words(&["missing shards: 1"]);
 }
 
 #[test]
@@ -162,15 +162,16 @@ fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
 fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let gate_file = GATE.replace("runs = 3", "runs = 100").replace("shrink-runs = 10", "shrink-runs = 0");
+    let gate_file =
+        GATE.replace("test-count = 3", "test-count = 100").replace("shrink-runs = 10", "shrink-runs = 0");
     fs::write(directory.join("gate.toml"), gate_file).unwrap();
     let port = free_port();
     let mut server = start_nats(directory, port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
     let logs: [_; WORKERS] = std::array::from_fn(|number| directory.join(format!("worker-{number}.log")));
-    let mut workers = logs.each_ref().map(|log| Some(start(directory, &format!("worker {queue}"), log)));
+    let mut workers = logs.each_ref().map(|log| Some(start(directory, &format!("gate worker {queue}"), log)));
     let submit_log = directory.join("submit.log");
-    let submit = format!("submit gate.toml --seed 1 --out queued {queue}");
+    let submit = format!("gate submit gate.toml --seed 1 --out queued {queue}");
     let mut submit = start(directory, &submit, &submit_log);
 
     let seed = std::env::var("LABRYS_TEST_SEED").ok().and_then(|text| text.parse().ok());
@@ -198,18 +199,18 @@ fn two_killed_workers_and_a_killed_server_lose_and_duplicate_no_run() {
     assert_eq!(results_in(&directory.join("queued")), results_in(&directory.join("whole")), "{seed:?}");
 }
 
+#[requires("nats-server")]
 #[test]
 fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
-    let Some(program) = nats_server() else { return };
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let port = free_port();
-    let _server = start_nats(&program, directory, port);
+    let _server = start_nats(directory, port);
     let queue = format!("--queue nats://127.0.0.1:{port}");
     let (worker_log, submit_log) = (directory.join("worker.log"), directory.join("submit.log"));
     fs::write(directory.join("small.toml"), "testbed = 'sim'\ntime-limit = '2s'\nnemesis = ['none']")
         .unwrap();
-    let mut submit = start(directory, &format!("submit small.toml --seeds 1 {queue}"), &submit_log);
+    let mut submit = start(directory, &format!("gate submit small.toml --test-count 1 {queue}"), &submit_log);
 
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let server =
@@ -230,7 +231,7 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
             server.publish(format!("labrys.{gate}.{kind}"), payload.into()).await.unwrap().await.unwrap();
         }
     });
-    let mut worker = start(directory, &format!("worker {queue} --out a/b"), &worker_log);
+    let mut worker = start(directory, &format!("gate worker {queue} --out a/b"), &worker_log);
     for log in [&worker_log, &submit_log] {
         eventually(60, "two messages are set aside", || {
             let text = fs::read_to_string(log).unwrap();

@@ -58,7 +58,7 @@ fn a_name_cannot_lead_out_of_the_output_directory() {
         run(directory, &format!("{SIMULATION} --out a/out --name {name}"))
             .expect_code(code)
             .expect_words(&[word]);
-        let gate = format!("budget = '1m'\nruns = 1\n[campaigns.'{name}']\ntestbed = 'sim'");
+        let gate = format!("budget = '1m'\ntest-count = 1\n[campaigns.'{name}']\ntestbed = 'sim'");
         fs::write(directory.join("gate.toml"), gate).unwrap();
         run(directory, "gate gate.toml --out a/out").expect_code(code).expect_words(&[word]);
     }

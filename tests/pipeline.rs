@@ -125,7 +125,7 @@ fn results_come_out_of_the_namespaces_for_every_run_and_for_a_failure() {
 fn each_seed_that_fails_in_the_simulator_is_a_case() {
     let directory = tempfile::tempdir().unwrap();
     let options = "--swarm false --nemesis all --nemesis-interval 500ms --time-limit 5s --rate 100 --defect quorum-off-by-one";
-    let arguments = format!("sim --seeds 12 --keep-going --json --junit junit.xml {options}");
+    let arguments = format!("sim --test-count 12 --keep-going --json --junit junit.xml {options}");
     let result = run(directory.path(), &arguments).expect_code(INVALID).json();
     let failures = result["failures"].as_array().unwrap();
     let junit = fs::read_to_string(directory.path().join("junit.xml")).unwrap();

@@ -48,16 +48,16 @@ fn what_a_seed_draws_is_printed_and_the_recorded_file_has_all_of_it() {
         (finished.stderr, latest(directory.path(), "history.jsonl"))
     };
     let (printed, first) = run("sim --seed 7 --time-limit 5s --out runs");
-    assert_eq!(printed.matches("drawn from seed 7: --nodes ").count(), 1, "{printed}");
+    assert_eq!(printed.matches("randomized from seed 7: --nodes ").count(), 1, "{printed}");
     let (printed, again) = run("sim runs/latest/test.toml");
     assert!(first == again, "the repetition differs");
-    assert!(!printed.contains("drawn from seed"), "{printed}");
+    assert!(!printed.contains("randomized from seed"), "{printed}");
 }
 
 #[test]
 fn clients_see_a_lease_end_early_under_the_faults_that_seeds_draw() {
     let directory = tempfile::tempdir().unwrap();
-    let leases = "sim --workload lease --checks black-box --seed 1 --seeds 5 --out runs";
+    let leases = "sim --workload lease --checks black-box --seed 1 --test-count 5 --out runs";
     run(directory.path(), leases).expect_code(0);
     let defective = run(directory.path(), &format!("{leases} --defect lease-revoked-by-old-leader"));
     let printed = defective.expect_code(INVALID).stdout;
@@ -73,7 +73,7 @@ fn the_options_beside_the_report_repeat_each_of_many_seeds() {
     };
     // Every run shows it.
     let defective = "--time-limit 2s --defect follower-acks-before-fsync --out runs";
-    let first = run(&format!("sim --seeds 3 --keep-going {defective}"));
+    let first = run(&format!("sim --test-count 3 --keep-going {defective}"));
     let third = run("sim runs/latest/campaign.toml --seed 3");
     assert!(first.contains("seed = 1\n") && third.contains("seed = 3\n"), "{first}\n{third}");
     assert_eq!(third, run(&format!("sim --seed 3 {defective}")));
@@ -100,7 +100,7 @@ fn a_campaign_file_gives_the_same_run_to_every_command() {
 fn many_seeds_come_to_the_same_however_many_run_at_a_time() {
     let directory = tempfile::tempdir().unwrap();
     let report = |jobs: u64| {
-        let options = format!("--seeds 12 --json --keep-going --defect quorum-off-by-one --jobs {jobs}");
+        let options = format!("--test-count 12 --json --keep-going --defect quorum-off-by-one --jobs {jobs}");
         let mut report = sim(directory.path(), &options).expect_code(INVALID).json();
         for differs in ["wall_s", "run_directory"] {
             report.as_object_mut().unwrap().remove(differs);
@@ -115,9 +115,22 @@ fn many_seeds_come_to_the_same_however_many_run_at_a_time() {
 }
 
 #[test]
+fn a_series_has_the_same_options_in_test_and_sim() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = "--swarm false --nodes 1 --nemesis none --time-limit 1s --rate 100 --json";
+    let series = |arguments: &str| run(directory.path(), &format!("{arguments} {options}"));
+    for command in ["sim", "test --testbed sim"] {
+        let shard = series(&format!("{command} --test-count 5 --shard 2/2 --jobs 2")).expect_code(0);
+        assert_eq!(shard.expect_words(&["seeds 2 to 4: 2 valid"]).json()["runs"], 2);
+        series(&format!("{command} --budget 0s")).expect_code(common::UNKNOWN);
+    }
+    sim(directory.path(), "--budget 1h --defect follower-acks-before-fsync").expect_code(INVALID);
+}
+
+#[test]
 fn the_first_seed_that_fails_ends_the_search_and_leaves_a_run_directory() {
     let directory = tempfile::tempdir().unwrap();
-    let finished = sim(directory.path(), "--seeds 50 --json --defect follower-acks-before-fsync");
+    let finished = sim(directory.path(), "--test-count 50 --json --defect follower-acks-before-fsync");
     let finished = finished
         .expect_code(INVALID)
         .expect_words(&["\nrepeat  labrys test runs/", "\nnext    labrys shrink runs/"]);
@@ -147,13 +160,14 @@ fn a_failed_run_has_a_picture_of_its_last_messages_and_a_valid_one_has_none() {
 }
 
 #[test]
-fn the_simulators_commands_show_their_own_defaults_and_refuse_what_needs_real_nodes() {
+fn simulator_commands_hide_and_reject_options_for_real_nodes() {
     let directory = tempfile::tempdir().unwrap();
     for command in ["sim", "shrink"] {
         let help = run(directory.path(), &format!("{command} --help")).expect_code(0).stdout;
-        // Lines may break anywhere.
-        let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(help.contains("sim (the simulator) [default: sim]"), "{help}");
+        assert!(
+            help.contains("--nemesis") && !help.contains("--hosts") && !help.contains("--testbed"),
+            "{help}"
+        );
         run(directory.path(), &format!("{command} --seed 1 --testbed netns"))
             .expect_one_clear_error(USAGE, &["--testbed: this command runs in the simulator"]);
     }

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 /// A directory with a copy of the example, `my-db`.
 fn example() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "system copy example my-db").expect_code(0);
+    run(directory.path(), "system new my-db").expect_code(0);
     directory
 }
 
@@ -38,7 +38,7 @@ const ALL_STEPS: [&str; 5] = [
 #[test]
 fn a_copy_has_the_files_of_the_system_without_its_page() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "system copy example my-db").expect_code(0).expect_words(&["my-db/system.toml"]);
+    run(directory.path(), "system new my-db").expect_code(0).expect_words(&["my-db/system.toml"]);
     let mut files = names_in(directory.path().join("my-db"));
     files.sort_unstable();
     assert_eq!(files, ["client.go", "client.js", "client.py", "client.sh", "server.py", "system.toml"]);
@@ -58,9 +58,10 @@ fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_n
     assert_eq!(history.matches(r#""f":"primary","value":{"node":"n1"}"#).count(), 1, "{history}");
 }
 
+#[requires("python3")]
 #[test]
 fn a_kill_reaches_a_server_that_has_detached_from_the_start_command() {
-    let Some(directory) = example() else { return };
+    let directory = example();
     let file = directory.path().join("my-db/system.toml");
     // Each start has a new file of values, so a kill that reaches the server loses acknowledged writes.
     let start = "start = ['sh', '-c', '(setsid python3 {system}/server.py {address} {port} {data}/$$ &); exec sleep 1000']";

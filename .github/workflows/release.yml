@@ -45,7 +45,7 @@ jobs:
           # This directory has no C library, so only static programs run in it.
           sudo chroot . /labrys --version
           sudo chroot . /labrys-store --version
-          ./labrys sim --seeds 100
+          ./labrys sim --test-count 100
 
       - name: Pack the programs
         run: |

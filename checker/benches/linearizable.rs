@@ -1,7 +1,7 @@
 //! How much a check of linearizability does:
 //! `cargo bench -p labrys-checker --bench linearizable [-- FILTER [auto|general|depth|breadth [MIB [MS]]]]` prints a table.
 //!
-//! The histories are those of `labrys bench check`, named `KIND/OPERATIONS/CLIENTS/CRASHED PER MILLE/PLACE OF THE VIOLATION`.
+//! The histories are those of `cargo xtask bench check`, named `KIND/OPERATIONS/CLIENTS/CRASHED PER MILLE/PLACE OF THE VIOLATION`.
 //! Configurations are the same on every machine.
 
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! `labrys agent`: runs a node and its faults on another machine. `labrys test --testbed ssh` starts it; people do not.
+//! `labrys agent` (internal): runs a node and its faults on a remote machine for `labrys test --testbed ssh`.
 
 use std::path::PathBuf;
 
@@ -15,11 +15,11 @@ pub const NAME: &str = "agent";
 #[derive(clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
-    part: Part,
+    command: Command,
 }
 
 #[derive(clap::Subcommand)]
-enum Part {
+enum Command {
     /// Connect standard input and output to the agent of a node; start the agent if it is not running
     Attach(NodeDirectory),
     /// Run the agent of a node; standard input is its listening socket
@@ -50,19 +50,19 @@ struct NodeDirectory {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
-    match &arguments.part {
-        Part::Attach(NodeDirectory { directory }) => {
+    match &arguments.command {
+        Command::Attach(NodeDirectory { directory }) => {
             let node = directory.to_string_lossy().into_owned();
             let serve = [NAME, "serve", "--directory"].map(str::to_owned).into_iter().chain([node]);
             attach(directory, &serve.collect::<Vec<_>>()).map(|()| 0).map_err(Failure::environment)
         }
-        Part::Serve(_) => be_agent().map_err(Failure::environment),
-        Part::Clock { directory, words } => {
+        Command::Serve(_) => run_agent().map_err(Failure::environment),
+        Command::Clock { directory, words } => {
             let done = machine_clock::carry_out(directory, &mut ThisMachine, words);
             println!("{}", done?);
             Ok(0)
         }
-        Part::Heal { node, force } => {
+        Command::Heal { node, force } => {
             let ending = heal(&node.directory, *force)?;
             print_json(&ending)?;
             Ok(if ending.left.is_empty() { 0 } else { 255 })
@@ -70,8 +70,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
     }
 }
 
-fn be_agent() -> anyhow::Result<u8> {
-    outlive_the_terminal().context("leaving the terminal")?;
+fn run_agent() -> anyhow::Result<u8> {
+    outlive_the_terminal().context("detaching from the terminal")?;
     tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
     let programs = Programs {
         packets: this_program(&[PACKETS]),

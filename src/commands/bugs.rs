@@ -1,50 +1,46 @@
-//! `labrys bugs`: finds published bugs of other systems again, each beside a control that must be valid.
+//! `labrys system bugs`: reproduces published bugs, each next to a control that must be valid.
 
 use std::path::PathBuf;
 
 use anyhow::anyhow;
+use labrys_campaign::{RunResult, Runner, Seeds, Series, Shard, detection_times};
 use labrys_checker::verdict::Validity;
+use labrys_harness::config::TestOptions;
 use labrys_harness::system::find_programs;
 use labrys_systems::bugs::{self, Bug};
 use serde::Serialize;
 
-use super::child_run::RunResult;
-use super::defects::times;
-use super::generated_part;
+use super::{at_least_one, runner};
 use crate::exit::{Failure, Outcome};
 use crate::output::print_json;
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys bugs --list                          what is known
-  labrys bugs --system nats --seeds 1         those of one system
-  labrys bugs --install                       install the versions that are missing, and test all
-  labrys bugs --markdown docs/results.md      write the table into the documentation
+  labrys system bugs --list
+  labrys system bugs --system nats --test-count 1
+  labrys system bugs --install      install the missing versions and test all bugs
 
-Exit codes: 0 all found and all controls valid, 1 otherwise (also if one was skipped), 254 wrong usage, 255 a run ended without a verdict.";
+Exit codes: 0 all bugs found and all controls valid, 1 otherwise (also if one was skipped), 254 usage error, 255 a run had no verdict.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// Only the bugs of this system
+    /// Test only the bugs of this system
     #[arg(long, value_name = "NAME")]
     system: Option<String>,
-    /// Only the bug with this name
+    /// Test only this bug
     #[arg(long, value_name = "NAME")]
-    only: Option<String>,
-    /// Number of seeds for each bug and each control
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..1000))]
-    seeds: u64,
-    /// Install the versions that are missing
+    bug: Option<String>,
+    /// Number of runs of each bug and each control
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = at_least_one)]
+    test_count: u64,
+    /// Install missing versions
     #[arg(long)]
     install: bool,
-    /// Directory in which the run directories are created
+    /// Directory for the run directories
     #[arg(long, value_name = "DIR", default_value = "labrys-runs")]
     out: PathBuf,
-    /// Write the table into the generated part of this file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["system", "only"])]
-    markdown: Option<PathBuf>,
-    /// List the bugs, and test nothing
+    /// List the bugs without testing them
     #[arg(long)]
     list: bool,
     /// Print the results as JSON on standard output
@@ -65,12 +61,15 @@ struct Row {
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
+    let seeds =
+        Seeds::consecutive(1, Some(arguments.test_count), Shard::default()).map_err(Failure::usage)?;
+    let (series, runner) = (Series::of(seeds), runner()?);
     let mut rows = Vec::new();
-    for bug in chosen(arguments)? {
+    for bug in selected(arguments)? {
         if arguments.list {
             println!("{} --bug {}\n    {}\n    {}", bug.system, bug.name, bug.summary, bug.report);
         }
-        rows.push(if arguments.list { row(&bug, None) } else { test(&bug, arguments) });
+        rows.push(if arguments.list { row(&bug, None) } else { test(&bug, arguments, &series, &runner) });
     }
     if arguments.json {
         print_json(&rows)?;
@@ -82,37 +81,30 @@ pub fn run(arguments: &Arguments) -> Outcome {
     println!("\n{table}");
     let all = || rows.iter().flat_map(|row| row.runs.iter().chain(&row.controls));
     if let Some(run) = all().find(|run| run.error.is_some()) {
-        return Err(Failure::environment(anyhow!("a run ended without a verdict: {}", run.in_words())));
+        return Err(Failure::environment(anyhow!("a run ended without a verdict: {run}")));
     }
-    if let Some(row) = rows.iter().find(|row| arguments.markdown.is_some() && row.skipped.is_some()) {
-        let (system, missing) = (&row.system, row.skipped.as_deref().unwrap_or_default());
-        return Err(Failure::environment(anyhow!("--markdown needs all systems. {system}: {missing}")));
-    }
-    if let Some(file) = &arguments.markdown {
-        generated_part::replace(file, "labrys bugs", &table)?;
-    }
-    let is_right = |row: &Row| {
+    let is_as_expected = |row: &Row| {
         row.skipped.is_none()
             && row.runs.iter().all(|run| run.is(Validity::Invalid))
             && row.controls.iter().all(|run| run.is(Validity::Valid))
     };
-    Ok(u8::from(!rows.iter().all(is_right)))
+    Ok(u8::from(!rows.iter().all(is_as_expected)))
 }
 
-fn chosen(arguments: &Arguments) -> Result<Vec<Bug>, Failure> {
+fn selected(arguments: &Arguments) -> Result<Vec<Bug>, Failure> {
     let systems: Vec<String> = match &arguments.system {
         Some(system) => vec![labrys_systems::find(system).map_err(Failure::usage)?.name],
         None => labrys_systems::names().into_iter().map(str::to_owned).collect(),
     };
-    let mut chosen = Vec::new();
+    let mut selected = Vec::new();
     for system in systems {
-        chosen.extend(bugs::of(&system).map_err(Failure::usage)?);
+        selected.extend(bugs::of(&system).map_err(Failure::usage)?);
     }
-    chosen.retain(|bug| arguments.only.as_ref().is_none_or(|name| *name == bug.name));
-    if chosen.is_empty() {
-        return Err(Failure::usage(anyhow!("no such bug. `labrys bugs --list` lists them")));
+    selected.retain(|bug| arguments.bug.as_ref().is_none_or(|name| *name == bug.name));
+    if selected.is_empty() {
+        return Err(Failure::usage(anyhow!("no such bug. `labrys system bugs --list` lists them")));
     }
-    Ok(chosen)
+    Ok(selected)
 }
 
 fn row(bug: &Bug, skipped: Option<String>) -> Row {
@@ -128,29 +120,26 @@ fn row(bug: &Bug, skipped: Option<String>) -> Row {
     }
 }
 
-fn test(bug: &Bug, arguments: &Arguments) -> Row {
+fn test(bug: &Bug, arguments: &Arguments, series: &Series, runner: &Runner) -> Row {
     if let Err(missing) = prepare(bug, arguments.install) {
         eprintln!("{} {}: skipped: {missing}", bug.system, bug.name);
         return row(bug, Some(missing));
     }
-    let run = |seed: u64, is_control: bool| {
-        let words = ["--system", &bug.system, "--bug", &bug.name].map(str::to_owned).into_iter();
-        // What comes after the first violation adds nothing.
-        let last = if is_control { "--control" } else { "--fail-fast" };
-        let words: Vec<String> = words.chain([last.to_owned()]).collect();
-        let run = RunResult::of(&words, seed, &arguments.out);
-        let what = if is_control { " control" } else { "" };
-        eprintln!("{} {}{what} seed {seed}: {}", bug.system, bug.name, run.in_words());
-        run
+    let run = |is_control: bool| {
+        // Nothing after the first violation matters.
+        let own = TestOptions {
+            out: Some(arguments.out.clone()),
+            fail_fast: (!is_control).then_some(true),
+            ..TestOptions::default()
+        };
+        let kind = if is_control { " control" } else { "" };
+        let print = |run: &RunResult| eprintln!("{} {}{kind} seed {}: {run}", bug.system, bug.name, run.seed);
+        runner.run_series(&own.or(bug.options(is_control)), series, print)
     };
-    Row {
-        runs: (1..=arguments.seeds).map(|seed| run(seed, false)).collect(),
-        controls: (1..=arguments.seeds).map(|seed| run(seed, true)).collect(),
-        ..row(bug, None)
-    }
+    Row { runs: run(false), controls: run(true), ..row(bug, None) }
 }
 
-/// Sees to it that the systems of the bug and of its control are there.
+/// Checks that the versions for the bug and for its control are installed; with `install`, installs them.
 fn prepare(bug: &Bug, install: bool) -> Result<(), String> {
     for is_control in [false, true] {
         let system = bug.options(is_control).system.unwrap_or_else(|| bug.system.clone());
@@ -182,7 +171,7 @@ fn markdown(rows: &[Row]) -> String {
             row.summary,
             row.report,
             row.runs.len(),
-            times(&row.runs),
+            detection_times(&row.runs),
             row.controls.len(),
             row.control_is,
         ));

@@ -1,4 +1,4 @@
-//! `labrys completions`: prints the script with which a shell completes commands and options.
+//! `labrys completions`: prints a shell completion script.
 
 use clap::Command;
 use clap_complete::aot::{Shell, generate};
@@ -15,7 +15,7 @@ Examples:
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// Shell that reads the script
+    /// Target shell
     #[arg(value_enum)]
     shell: Shell,
 }
@@ -27,9 +27,9 @@ pub fn run(arguments: &Arguments) -> Outcome {
     Ok(0)
 }
 
-/// The command line without hidden commands, which the generator would include.
+/// Returns the command line without its hidden commands, which the generator would otherwise include.
 fn listed_commands() -> Command {
     let all = crate::command();
     let listed = all.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
-    Command::new("labrys").version(env!("CARGO_PKG_VERSION")).propagate_version(true).subcommands(listed)
+    Command::new("labrys").version(env!("CARGO_PKG_VERSION")).subcommands(listed)
 }

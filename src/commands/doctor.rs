@@ -1,4 +1,4 @@
-//! `labrys doctor`: whether a machine can run tests, and how to fix problems.
+//! `labrys doctor`: checks whether a machine can run tests, and suggests fixes.
 
 use std::path::PathBuf;
 
@@ -16,13 +16,13 @@ Examples:
   labrys doctor                          check this machine
   labrys doctor --hosts hosts.toml       check other machines, for labrys test --testbed ssh
 
-On this machine, every probe runs in namespaces that end with it.
+Local probes run in temporary namespaces and change nothing.
 Exit codes: 0 `labrys test` can run, 255 it cannot.";
 
 #[derive(clap::Args)]
 #[command(after_help = NOTE)]
 pub struct Arguments {
-    /// Directory of the runs, in which disk space is checked
+    /// Directory whose free disk space is checked
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
     /// Machines to check instead of this one, as for `labrys test --testbed ssh`

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use labrys_campaign::diagram::{self, Run};
 use labrys_history::History;
 use labrys_reports::lamport::{Window, svg};
 use labrys_simulator::explore::{Bounds, Defect, Explored, Found, explore};
 
-use crate::diagram::{self, Run};
 use crate::exit::{Failure, Outcome};
 use crate::output::{print_json, write_file};
 
@@ -16,8 +16,7 @@ Examples:
   labrys scenario explore --terms 2 --restarts 1 --defect vote-not-persisted
   labrys scenario explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count    find Figure 8 of the Raft paper
 
-docs/scenarios.md explains the exploration. Exit codes: 0 no violation within the bounds, 1 a violation, with a shortest sequence of \
-steps to it, 2 too many states.";
+See docs/scenarios.md. Exit codes: 0 no violation within the bounds, 1 a violation (printed with a shortest path to it), 2 too many states.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -25,28 +24,28 @@ pub struct Arguments {
     /// Number of nodes, 2 or 3
     #[arg(long, default_value_t = Bounds::default().nodes)]
     nodes: usize,
-    /// Highest term of an election, 1 to 7
+    /// Highest election term, 1 to 7
     #[arg(long, default_value_t = Bounds::default().highest_term)]
     terms: u64,
-    /// Largest number of election timeouts [default: as many as the terms allow]
+    /// Maximum number of election timeouts [default: as many as the terms allow]
     #[arg(long)]
     timeouts: Option<u8>,
-    /// Largest number of restarts
+    /// Maximum number of restarts
     #[arg(long, default_value_t = Bounds::default().restarts)]
     restarts: u8,
-    /// Largest number of steps [default: no limit]
+    /// Maximum number of steps [default: no limit]
     #[arg(long)]
     depth: Option<usize>,
     /// Start with n1 as the leader of term 1, elected by n2, instead of before the first election
     #[arg(long)]
     from_leader: bool,
-    /// Largest number of states; each takes about 100 bytes of memory
+    /// Maximum number of states; each takes about 100 bytes of memory
     #[arg(long, default_value_t = Bounds::default().states)]
     states: usize,
     /// Enable a known bug of the store; repeatable
     #[arg(long, value_name = "NAME")]
     defect: Vec<Defect>,
-    /// Write a picture of the violation to this file
+    /// Write a message diagram of the violation to this file
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
     /// Print the result as JSON on standard output
@@ -66,7 +65,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     };
     let explored = explore(&bounds, arguments.defect.iter().copied().collect()).map_err(Failure::usage)?;
     if let (Some(file), Some(found)) = (&arguments.svg, &explored.violation) {
-        write_file(file, drawn(arguments, found))?;
+        write_file(file, draw(arguments, found))?;
     }
     if arguments.json {
         print_json(&explored)?;
@@ -80,7 +79,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     })
 }
 
-fn drawn(arguments: &Arguments, found: &Found) -> String {
+fn draw(arguments: &Arguments, found: &Found) -> String {
     let defects: Vec<&str> = arguments.defect.iter().map(|defect| defect.name()).collect();
     let with = if defects.is_empty() { String::new() } else { format!(" with {}", defects.join(", ")) };
     let title = format!("{} violated{with}, in {} steps", found.property, found.steps.len());
@@ -92,8 +91,7 @@ fn drawn(arguments: &Arguments, found: &Found) -> String {
 fn print_result(explored: &Explored) {
     let Explored { states, transitions, node_states, messages, by_depth, .. } = explored;
     println!(
-        "{states} states of the cluster ({node_states} of a node, {messages} messages), {transitions} steps between them, up to {} \
-         from the beginning",
+        "{states} cluster states ({node_states} node states, {messages} messages), {transitions} transitions, depth {}",
         by_depth.len() - 1
     );
     match &explored.violation {
@@ -107,8 +105,8 @@ fn print_result(explored: &Explored) {
             println!("no violation: every state within these bounds was checked")
         }
         None if explored.gave_up => {
-            println!("no violation so far, but more states than --states allows remain")
+            println!("no violation so far, but the search reached the limit of --states")
         }
-        None => println!("no violation in the states up to --depth steps from the beginning"),
+        None => println!("no violation within --depth steps"),
     }
 }

@@ -12,9 +12,9 @@ use labrys_testbed::{Liveness, NetnsTestbedConfig, SshTestbedConfig, heal_machin
 
 use crate::exit::{Failure, Outcome};
 
-/// How long the kernel may take to clear up after a killed init.
-const GONE_WITHIN: Duration = Duration::from_secs(10);
-const CHECK_EVERY: Duration = Duration::from_millis(10);
+/// How long the kernel may take to tear down the namespaces after their init is killed.
+const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -25,7 +25,7 @@ After a run on this machine there is usually nothing to undo: its faults ended w
 (--testbed ssh) the command undoes the faults there, stops the remaining processes, and reports what is left on each machine. \
 If another user or machine wrote the run, the command lists its hosts and asks before it connects.
 
-Exit codes: 0 nothing is left, 254 wrong usage, not a run directory, or hosts not confirmed, 255 the run is still running, or something is left.";
+Exit codes: 0 nothing is left, 254 usage error, not a run directory, or hosts not confirmed, 255 the run is still running, or something is left.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -68,21 +68,21 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let Liveness::Alive { init, .. } = liveness else {
         // Control groups do not survive a reboot, and a journal from another machine must not name directories to remove here.
         if testbed.identity.is_of_this_boot() {
-            take_away_groups(&state)?;
+            remove_groups(&state)?;
         }
         println!("{}", nothing_to_undo(state.outstanding.len()));
         return Ok(0);
     };
     if !arguments.end {
         return Err(Failure::environment(anyhow!(
-            "the run is still running: its first process is {} ({}). Wait for its end, or stop it with `labrys heal --end {}`",
+            "the run is still running: its first process is {} ({}). Wait for it to finish, or stop it with `labrys heal --end {}`",
             init.pid,
             init.name,
             arguments.run_directory.display()
         )));
     }
     let code = end(&testbed)?;
-    take_away_groups(&state)?;
+    remove_groups(&state)?;
     Ok(code)
 }
 
@@ -118,9 +118,9 @@ fn confirm_hosts(config: &SshTestbedConfig, is_confirmed: bool) -> Result<(), Fa
     Err(Failure::usage(anyhow!("did not connect. If these hosts are yours, repeat the command with --yes")))
 }
 
-/// Removes the control groups of the run. They do not end with its namespaces if root started the run and it was killed.
-fn take_away_groups(state: &JournalState) -> Result<(), Failure> {
-    for group in remove_control_groups(state, GONE_WITHIN)? {
+/// Removes the run's control groups. They outlive the namespaces if root started the run and it was killed.
+fn remove_groups(state: &JournalState) -> Result<(), Failure> {
+    for group in remove_control_groups(state, TEARDOWN_TIMEOUT)? {
         println!("removed: {}", group.display());
     }
     Ok(())
@@ -158,22 +158,22 @@ fn heal_all(machines: &SshTestbedConfig, force: bool) -> Outcome {
 }
 
 fn end(testbed: &NetnsTestbedConfig) -> anyhow::Result<u8> {
-    let deadline = Instant::now() + GONE_WITHIN;
+    let deadline = Instant::now() + TEARDOWN_TIMEOUT;
     testbed.identity.end()?;
     while testbed.identity.liveness()? != Liveness::Gone {
         if Instant::now() > deadline {
             bail!(
                 "the run's init was killed, but its namespaces still exist after {} s",
-                GONE_WITHIN.as_secs()
+                TEARDOWN_TIMEOUT.as_secs()
             );
         }
-        std::thread::sleep(CHECK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
     println!("the run was stopped, and its faults ended with it");
     Ok(0)
 }
 
-/// `open`: the number of faults that the journal names as still applied.
+/// `open` is the number of faults that the journal lists as still applied.
 fn nothing_to_undo(open: usize) -> String {
     let faults = match open {
         0 => return "nothing to undo: the run has ended".to_owned(),

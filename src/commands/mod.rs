@@ -1,47 +1,40 @@
-//! One file per command.
+//! One module per command, and the helpers that they share.
 
 pub mod agent;
 mod asked;
-pub mod bench;
-pub mod bugs;
+mod bugs;
 pub mod check;
-pub mod child_run;
 pub mod completions;
 pub mod convert;
-pub mod defects;
-mod defects_by_defaults;
-mod defects_in_simulator;
 pub mod doctor;
-pub mod explore;
+mod explore;
 pub mod gate;
-mod generated_part;
 pub mod heal;
-mod in_parallel;
 pub mod man;
-pub mod many_seeds;
-pub mod merge;
 pub mod processes;
 pub mod question;
 pub mod report;
+mod run_output;
 pub mod scenario;
+mod series;
 pub mod shrink;
 pub mod sim;
 pub mod system;
 pub mod test;
 
+use labrys_campaign::Runner;
+use labrys_campaign::files::from_here;
 use labrys_harness::config::TestConfig;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{Format, OrderBy};
 use labrys_reports::RunDescription;
-
-use crate::pipeline::from_here;
 
 pub fn format_named(name: &str) -> Result<Format, String> {
     let known = || Format::names(Format::ALL);
     Format::named(name).ok_or_else(|| format!("unknown format `{name}`. Formats: {}", known()))
 }
 
-/// The value of an option that says how many there are to be of something.
+/// Parses a positive count.
 pub fn at_least_one(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| *number > 0);
     number.ok_or_else(|| "use a whole number, at least 1".to_owned())
@@ -63,7 +56,7 @@ pub fn describe_run(config: &TestConfig, directory: &RunDirectory) -> RunDescrip
         history: from_here(directory.history()),
         started: directory.started(),
         seed: Some(config.seed.0),
-        // Seen from here, the run directory is where it is among the artifacts of a pipeline.
+        // A relative path also works among the artifacts of a CI job.
         command: format!(
             "labrys test {}",
             shlex::try_quote(&from_here(directory.config())).unwrap_or_default()
@@ -75,6 +68,11 @@ pub fn describe_run(config: &TestConfig, directory: &RunDirectory) -> RunDescrip
             ("kernel".to_owned(), kernel()),
         ],
     }
+}
+
+/// Returns a runner that starts this program for real runs.
+fn runner() -> anyhow::Result<Runner> {
+    Ok(Runner { program: std::env::current_exe()?, log: |line| eprintln!("{line}"), checksums: false })
 }
 
 fn kernel() -> String {

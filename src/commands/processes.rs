@@ -1,5 +1,5 @@
-//! Hidden commands: processes that the harness and the nemesis start from this program. Each ends when its standard input or its
-//! file of commands is gone.
+//! Internal commands: helper processes of the harness and the nemesis. Each exits when its standard input closes or its command file is
+//! removed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,26 +14,25 @@ use labrys_testbed::hosts_from;
 
 use crate::exit::{Failure, Outcome};
 
-/// The names of the commands that are started here or on other machines.
 pub const DISK: &str = labrys_testbed::disks::DISK_PROCESS;
 pub const PACKETS: &str = "packet-process";
 pub const CPU: &str = "cpu-process";
 
-/// The command line of another process of this program, by a path that stays valid if its file is replaced.
+/// Returns a command line that starts this program again, even if its binary has been replaced on disk.
 pub fn this_program(arguments: &[&str]) -> Vec<String> {
     let arguments = arguments.iter().map(|argument| (*argument).to_owned());
     std::iter::once(format!("/proc/{}/exe", std::process::id())).chain(arguments).collect()
 }
 
-/// Applies faults, and undoes them when its standard input ends, also because its parent was killed. The harness wrote `setup`.
+/// Applies faults, and undoes them when standard input closes, e.g. because the harness was killed.
 pub fn serve_nemesis(setup: &Path) -> Outcome {
     serve_faults(setup).map(|()| 0).map_err(Failure::environment)
 }
 
 fn serve_faults(setup: &Path) -> anyhow::Result<()> {
-    // A process that leads a group cannot, and shares the processors as any other.
+    // This fails in a process group leader, which then keeps its normal priority.
     let _ = begin_urgent_session();
-    outlive_the_terminal().context("leaving the terminal")?;
+    outlive_the_terminal().context("detaching from the terminal")?;
     let text = std::fs::read(setup).with_context(|| setup.display().to_string())?;
     let setup: NemesisSetup = serde_json::from_slice(&text).with_context(|| setup.display().to_string())?;
     let config = ServeConfig {

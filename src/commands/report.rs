@@ -1,8 +1,9 @@
-//! `labrys report`: writes the report of a run directory again, or for the first time if the run was interrupted.
+//! `labrys report`: rebuilds the report of a run directory.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use labrys_campaign::files::from_here;
 use labrys_checker::verdict::Verdict;
 use labrys_harness::config::TestConfig;
 use labrys_harness::run_directory::RunDirectory;
@@ -12,7 +13,6 @@ use labrys_reports::{Inputs, report, summary};
 
 use crate::commands::describe_run;
 use crate::exit::{self, Failure, Outcome};
-use crate::pipeline::from_here;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -20,7 +20,7 @@ Examples:
   labrys report labrys-runs/labrys/20261121T033356Z-7
 
 If the run was interrupted before its verdict, the command checks the history first.
-Exit codes: 0 valid, 1 invalid, 2 unknown, 254 wrong usage or not a run directory, 255 the report cannot be written.";
+Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage error or not a run directory, 255 the report cannot be written.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]

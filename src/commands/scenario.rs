@@ -1,9 +1,10 @@
-//! `labrys scenario`: runs scripted scenarios of Raft papers in the simulator.
+//! `labrys scenario`: runs scripted scenarios from the Raft literature in the simulator.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use labrys_campaign::diagram::{self, Run};
 use labrys_checker::verdict::Validity;
 use labrys_history::write_json_lines;
 use labrys_reports::lamport::{Window, svg};
@@ -12,7 +13,6 @@ use labrys_simulator::scenario::{Reported, SCENARIOS, Scenario, ScenarioRun};
 use serde_json::json;
 
 use super::explore;
-use crate::diagram::{self, Run};
 use crate::exit::{self, Failure, Outcome};
 use crate::output::{print_json, write_file};
 
@@ -45,12 +45,12 @@ enum Action {
     },
     /// Run a scenario and check it
     Run {
-        /// Name of a scenario, or a file with one (NAME.toml)
+        /// Name of a built-in scenario, or the path of a .toml file
         name: String,
         /// Enable a known bug of the store; repeatable
         #[arg(long, value_name = "NAME")]
         defect: Vec<String>,
-        /// Write a picture of the messages to this file
+        /// Write a message diagram to this file
         #[arg(long, value_name = "FILE")]
         svg: Option<PathBuf>,
         /// Write history.jsonl, verdict.json and messages.svg into this directory
@@ -62,33 +62,16 @@ enum Action {
     },
     /// Check every state that a small cluster can reach
     Explore(explore::Arguments),
-    /// Draw each scenario with its first defect as NAME.svg, for docs/scenarios.md
-    Pictures {
-        /// Directory for the pictures
-        directory: PathBuf,
-    },
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
     match &arguments.action {
         Action::Explore(arguments) => explore::run(arguments),
-        Action::Pictures { directory } => pictures(directory),
         Action::List { json } => list(*json),
         Action::Run { name, defect, svg, out, json } => {
             run_scenario(name, defect, Files { svg: svg.as_deref(), directory: out.as_deref() }, *json)
         }
     }
-}
-
-fn pictures(directory: &Path) -> Outcome {
-    for (name, _) in &*SCENARIOS {
-        let scenario = Scenario::named(name)?;
-        let defects: Vec<String> = scenario.defect.iter().take(1).map(|defect| defect.name.clone()).collect();
-        let scenario_run = scenario.run(&defects)?;
-        let file = directory.join(format!("{name}.svg"));
-        write_file(&file, drawn(&scenario, &defects, &scenario_run))?;
-    }
-    Ok(0)
 }
 
 fn list(json: bool) -> Outcome {
@@ -113,9 +96,9 @@ struct Files<'a> {
 }
 
 fn run_scenario(name: &str, defects: &[String], files: Files<'_>, json: bool) -> Outcome {
-    let scenario = found(name)?;
+    let scenario = load(name)?;
     let scenario_run = scenario.run(defects).map_err(Failure::usage)?;
-    let messages = || drawn(&scenario, defects, &scenario_run);
+    let messages = || draw(&scenario, defects, &scenario_run);
     if let Some(file) = files.svg {
         write_file(file, messages())?;
     }
@@ -147,8 +130,8 @@ fn run_scenario(name: &str, defects: &[String], files: Files<'_>, json: bool) ->
     Ok(exit::of(validity))
 }
 
-/// A scenario of Labrys, or of a file.
-fn found(name: &str) -> Result<Scenario, Failure> {
+/// Loads a built-in scenario or a file.
+fn load(name: &str) -> Result<Scenario, Failure> {
     if Path::new(name).extension().is_none_or(|extension| extension != "toml") {
         return Scenario::named(name).map_err(Failure::usage);
     }
@@ -163,9 +146,9 @@ fn print_result(scenario: &Scenario, scenario_run: &ScenarioRun, as_expected: Op
         println!("{:>12.3} ms  {step}{happened}", *at_ns as f64 / 1e6);
     }
     println!("");
-    let complaints =
+    let failed_checks =
         scenario_run.simulated.verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
-    for check in complaints {
+    for check in failed_checks {
         println!("{}: {}: {}", check.checker, labrys_reports::summary::word(check.validity), check.reason);
     }
     if !scenario_run.seen_by.is_empty() {
@@ -179,7 +162,7 @@ fn print_result(scenario: &Scenario, scenario_run: &ScenarioRun, as_expected: Op
     println!("\n{}{expected}", labrys_reports::summary::word(scenario_run.simulated.verdict.validity));
 }
 
-fn drawn(scenario: &Scenario, defects: &[String], scenario_run: &ScenarioRun) -> String {
+fn draw(scenario: &Scenario, defects: &[String], scenario_run: &ScenarioRun) -> String {
     let title = match defects {
         [] => format!("{}, correct store", scenario.name),
         _ => format!("{} with {}", scenario.name, defects.join(", ")),

@@ -4,62 +4,59 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
-use labrys_harness::config::{SIMULATOR, TestConfig, TestOptions};
+use labrys_campaign::{configure, diagram, size_json};
+use labrys_harness::config::{SIMULATOR, TestConfig, TestOptions, unknown_name};
 use labrys_harness::faults::planned;
 use labrys_history::{Process, ReadOptions, read_history};
 use labrys_nemesis::FaultList;
 use labrys_simulator::failure::Failure as Violation;
 use labrys_simulator::shrink::{Limits, Shrunk, Size, reproductions, shrink};
 use labrys_systems::reference_store;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::at_least_one;
-use super::sim::{described, failure, progress_bar};
-use super::test::run_of;
-use crate::diagram;
+use super::sim::simulated_options;
 use crate::exit::{Failure, Outcome};
 use crate::output::{print_json, write_file};
+use crate::progress;
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys shrink labrys-runs/latest                          write shrunk.toml into this run directory
-  labrys shrink --seed 7 --defect quorum-off-by-one         reduce the run of `labrys sim` with the same options
-  labrys shrink shrunk.toml --file smaller.toml --runs 900  reduce a reduced run further
-  labrys shrink --seed 1 --defect election-no-log-check --property leader-completeness
+  labrys shrink labrys-runs/latest                          write shrunk.toml into the run directory
+  labrys shrink --seed 7 --defect quorum-off-by-one         shrink the run of `labrys sim` with these options
+  labrys shrink shrunk.toml --file smaller.toml --runs 900  shrink further
 
-The command writes a TOML file with the seed, the faults and the options of the smaller run, and a picture of its messages. Run the file \
-with `labrys sim FILE`. A run of `labrys test` cannot be repeated exactly, so its faults are simulated with several seeds.
-
-Exit codes: 0 written, 2 the run does not fail in the simulator, 254 wrong usage, 255 the machine failed.";
+A real run cannot be replayed exactly, so its faults are simulated with several seeds.
+Exit codes: 0 written, 2 the run does not fail in the simulator, 254 usage error, 255 environment failure.";
 
 const DOES_NOT_FAIL: u8 = 2;
 const REPRODUCTION_SEEDS: u64 = 20;
-/// A simulated run may need so much longer for a violation than the real one.
-const LATER: Duration = Duration::from_secs(2);
+/// Extra time for a simulated run to reach the violation of a real one.
+const SLACK: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// Run directory, or campaign file, e.g. one that this command wrote
+    /// Run directory or campaign file
     #[arg(value_name = "RUN_DIR|FILE")]
     from: Option<PathBuf>,
     #[command(flatten)]
     options: TestOptions,
-    /// Property or checker that the smaller run must violate as well [default: the first that the run violates]
+    /// Property or checker that must still be violated [default: the first violated]
     #[arg(long, value_name = "NAME")]
     property: Option<String>,
-    /// Largest number of simulated runs
+    /// Maximum number of simulated runs
     #[arg(long, value_name = "N", default_value_t = Limits::default().runs,
         value_parser = at_least_one)]
     runs: u64,
-    /// Number of seeds with which each smaller run is tried
+    /// Number of seeds to try for each candidate
     #[arg(long, value_name = "N", default_value_t = Limits::default().seeds,
         value_parser = at_least_one)]
     seeds_per_step: u64,
-    /// Number of seeds with which the faults of the result are simulated, and those of a real run at most
+    /// Number of seeds for replaying the faults of a real run, and those of the result
     #[arg(long, value_name = "N", default_value_t = REPRODUCTION_SEEDS, value_parser = at_least_one)]
     reproduction_seeds: u64,
-    /// File to write; the picture gets the same name with .svg [default: shrunk.toml in the run directory, or in this directory]
+    /// Output file; its diagram is written next to it [default: RUN_DIR/shrunk.toml]
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Print the result as JSON on standard output
@@ -67,22 +64,8 @@ pub struct Arguments {
     json: bool,
 }
 
-/// Replaces the simulated run in `file` with a smaller one that violates the same property or checker, if there is one.
-pub fn shrink_file(file: &Path, property: &str, runs: u64) -> Outcome {
-    run(&Arguments {
-        from: Some(file.to_owned()),
-        options: TestOptions::default(),
-        property: Some(property.to_owned()),
-        runs,
-        seeds_per_step: Limits::default().seeds,
-        reproduction_seeds: REPRODUCTION_SEEDS,
-        file: Some(file.to_owned()),
-        json: false,
-    })
-}
-
 pub fn run(arguments: &Arguments) -> Outcome {
-    let (mut config, was_real) = given(arguments).map_err(Failure::usage)?;
+    let (mut config, was_real) = load(arguments).map_err(Failure::usage)?;
     let known = config.simulation.violates.clone();
     let property = arguments.property.as_deref().or(known.as_deref());
     property.map_or(Ok(()), check_name).map_err(Failure::usage)?;
@@ -90,35 +73,36 @@ pub fn run(arguments: &Arguments) -> Outcome {
     if was_real {
         let beginning = arguments.from.as_deref().and_then(|directory| until_stopped(&config, directory));
         let candidates: Vec<&TestConfig> = beginning.iter().chain([&config]).collect();
-        let failing = first_failing(&candidates, property, arguments.reproduction_seeds).map_err(failure)?;
+        let failing =
+            first_failing(&candidates, property, arguments.reproduction_seeds).map_err(Failure::of_run)?;
         config = failing.unwrap_or(config);
     }
     let limits = Limits { runs: arguments.runs, seeds: arguments.seeds_per_step };
-    // A step that leaves an option out has the same size as the one before.
+    // Dropping an option does not change the size, so skip repeated lines.
     let mut printed = String::new();
     let mut report = |size: &Size, runs: u64| {
         if std::mem::replace(&mut printed, size.in_words()) != printed {
             eprintln!("run {runs}: {printed}");
         }
     };
-    let Some(shrunk) = shrink(&config, property, limits, &mut report).map_err(failure)? else {
+    let Some(shrunk) = shrink(&config, property, limits, &mut report).map_err(Failure::of_run)? else {
         let what = property.map_or_else(|| "fail".to_owned(), |property| format!("violate {property}"));
         eprintln!("labrys: nothing to shrink: the run does not {what} in the simulator");
         return Ok(DOES_NOT_FAIL);
     };
     let wall_s = started.elapsed().as_secs_f64();
-    let (mut failed, bar) = (0, progress_bar(arguments.reproduction_seeds, "other seeds"));
+    let (mut failed, bar) = (0, progress::counter(Some(arguments.reproduction_seeds), "other seeds"));
     for (_, run) in
         (0..arguments.reproduction_seeds).zip(reproductions(&shrunk.config, Some(&shrunk.failure.of)))
     {
-        failed += u64::from(run.map_err(failure)?.is_some());
+        failed += u64::from(run.map_err(Failure::of_run)?.is_some());
         bar.inc(1);
     }
     bar.finish_and_clear();
-    written(arguments, &shrunk, failed, wall_s)
+    report_result(arguments, &shrunk, failed, wall_s)
 }
 
-/// The first of these forms of a real run that fails in the simulator, with the first of so many seeds with which it does.
+/// Simulates each candidate with up to `seeds` seeds, and returns the first configuration that fails.
 fn first_failing(
     candidates: &[&TestConfig],
     property: Option<&str>,
@@ -137,32 +121,33 @@ fn first_failing(
     Ok(None)
 }
 
-/// As much of the run in `directory` as happened until `--fail-fast` stopped it. `None` also if its history cannot be read: all of it will do.
+/// Truncates the run to the point where `--fail-fast` stopped it. Returns `None` if it was not stopped or its history is unreadable.
 fn until_stopped(config: &TestConfig, directory: &Path) -> Option<TestConfig> {
     let history = read_history(directory.join("history.jsonl"), ReadOptions::default()).ok()?.history;
     let stopped = history.named(Process::OBSERVER).find(|event| &*event.f == "stopped-early")?;
     let ends_ms =
         planned(config).ok()?.faults.into_iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));
     let last_ms = ends_ms.fold(stopped.time_ns / 1_000_000, u64::max);
-    let time_limit = Duration::from_secs(last_ms.div_ceil(1_000)) + LATER;
+    let time_limit = Duration::from_secs(last_ms.div_ceil(1_000)) + SLACK;
     (time_limit < config.time_limit).then(|| TestConfig { time_limit, ..config.clone() })
 }
 
-/// Refuses an unknown name: no run would violate it.
+/// Rejects an unknown property, which no run could violate.
 fn check_name(property: &str) -> anyhow::Result<()> {
     let names = Violation::names();
     if names.iter().any(|name| name == property) {
         return Ok(());
     }
-    bail!("--property: unknown property or checker `{property}`. Use one of {}", names.join(", "))
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    bail!("--property: {}", unknown_name("property or checker", property, &names))
 }
 
-/// The run to shrink, and whether it ran on real nodes, so that it cannot be repeated exactly.
-fn given(arguments: &Arguments) -> anyhow::Result<(TestConfig, bool)> {
+/// Returns the run to shrink, and whether it ran on real nodes.
+fn load(arguments: &Arguments) -> anyhow::Result<(TestConfig, bool)> {
     let (mut file, mut was_real) = (None, false);
     if let Some(from) = &arguments.from {
-        let mend = "Give the directory of a run, or a TOML file with its options";
-        anyhow::ensure!(from.exists(), "{}: there is no such file or directory. {mend}", from.display());
+        let fix = "Give the directory of a run, or a TOML file with its options";
+        anyhow::ensure!(from.exists(), "{}: there is no such file or directory. {fix}", from.display());
         let is_run = from.is_dir();
         let path = if is_run { from.join("test.toml") } else { from.clone() };
         let mut options = TestOptions::read(&path)?;
@@ -178,21 +163,21 @@ fn given(arguments: &Arguments) -> anyhow::Result<(TestConfig, bool)> {
             // A run without faults has no such file.
             let schedule = from.join("schedule.jsonl");
             options.faults = schedule.exists().then(|| FaultList::read(&schedule)).transpose()?;
-            // Also if no fault was injected: then none must be planned, and none is required.
+            // Plan and require no faults, even if the real run injected none.
             options.nemesis = Some(vec!["none".to_owned()]);
             options.require_effect = None;
         }
         file = Some(options);
     }
-    let options = described(&arguments.options, file)?;
+    let options = simulated_options(&arguments.options, file)?;
     let seed = options
         .seed
         .ok_or_else(|| anyhow!("the run to shrink is missing. Add --seed U64, a run directory or a file"))?;
-    Ok((run_of(&options, seed)?.0, was_real))
+    Ok((configure(&options, seed)?.0, was_real))
 }
 
-/// `failed` is the number of `--reproduction-seeds` with which the result fails.
-fn written(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f64) -> Outcome {
+/// Writes and prints the result, which fails with `failed` of the `--reproduction-seeds`.
+fn report_result(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f64) -> Outcome {
     let directory = arguments.from.as_deref().filter(|from| from.is_dir()).unwrap_or(Path::new("."));
     let file = arguments.file.clone().unwrap_or_else(|| directory.join("shrunk.toml"));
     write_file(&file, shrunk.to_toml())?;
@@ -200,8 +185,7 @@ fn written(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f64) -> 
     diagram::draw_failure(&shrunk.config, &picture)?;
     eprintln!("{}", shrunk.failure);
     eprintln!("before: {}\nafter:  {}", shrunk.before.in_words(), shrunk.after.in_words());
-    let end =
-        if shrunk.is_minimal { "nothing left to try" } else { "the largest number of runs was reached" };
+    let end = if shrunk.is_minimal { "nothing left to try" } else { "stopped at the limit of --runs" };
     eprintln!(
         "{} runs in {wall_s:.1} s, {end}; written to {} and {}",
         shrunk.runs,
@@ -218,11 +202,10 @@ fn written(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f64) -> 
             "picture": picture.display().to_string(),
             "violates": shrunk.failure.of,
             "what": shrunk.failure.what,
-            "before": size_as_json(&shrunk.before),
-            "after": size_as_json(&shrunk.after),
+            "before": size_json(&shrunk.before),
+            "after": size_json(&shrunk.after),
             "runs": shrunk.runs,
             "is_minimal": shrunk.is_minimal,
-            // With so many seeds of `reproductions`, the faults of the result fail the same way.
             "reproduced": failed,
             "reproductions": seeds,
             "wall_s": wall_s,
@@ -231,26 +214,16 @@ fn written(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f64) -> 
     Ok(0)
 }
 
-pub(super) fn size_as_json(size: &Size) -> Value {
-    json!({
-        "faults": size.faults,
-        "nodes": size.nodes,
-        "clients": size.clients,
-        "operations": size.operations,
-        "simulated_s": size.simulated.as_secs_f64(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_property_is_refused_with_the_known_names() {
+    fn a_misspelt_property_gets_a_suggestion() {
         check_name("leader-completeness").expect("a property");
         check_name("replicas-agree").expect("a checker");
         let error = check_name("replica-agree").expect_err("neither").to_string();
         assert!(error.starts_with("--property: unknown property or checker `replica-agree`"), "{error}");
-        assert!(error.contains("leader-completeness") && error.contains("replicas-agree"), "{error}");
+        assert!(error.ends_with("Did you mean `replicas-agree`?"), "{error}");
     }
 }

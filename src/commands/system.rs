@@ -1,4 +1,4 @@
-//! `labrys systems` and `labrys system`: what can be tested, and whether a description works.
+//! `labrys system`: lists, creates and checks descriptions of systems under test.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,24 +12,18 @@ use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
 use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
 use serde_json::json;
 
+use super::bugs;
 use crate::exit::{self, Failure, Outcome};
 use crate::output::{print_json, write_file};
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys system copy example my-db                  begin a description with the files of another one
-  labrys system check my-db                         start it, use it, kill a node, cut one off; say what to change
-  labrys system show etcd                           its options
-  labrys test --system my-db                        test it
+  labrys system list           what Labrys can test
+  labrys system new my-db      start a description from a working example
+  labrys system check my-db    check the description, step by step
+  labrys test --system my-db   test it
 
-docs/systems.md explains descriptions, docs/clients.md clients.";
-
-#[derive(clap::Args)]
-pub struct ListArguments {
-    /// Print the list as JSON on standard output
-    #[arg(long)]
-    json: bool,
-}
+See docs/systems.md and docs/clients.md.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -40,35 +34,44 @@ pub struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Show the options of a system
+    /// List the built-in systems
+    List {
+        /// Print the list as JSON on standard output
+        #[arg(long)]
+        json: bool,
+    },
+    /// Show the workloads and options of a system
     Show {
-        /// A name from `labrys systems`, or the path of a description
+        /// A name from `labrys system list`, or the path of a description
         #[arg(value_name = "NAME|PATH")]
         system: String,
     },
-    /// Copy the files of a built-in system, to begin a description of your own
-    Copy {
-        /// A name from `labrys systems`
-        name: String,
-        /// A new directory
+    /// Start a description of your own system by copying a built-in one
+    New {
+        /// Directory to create
         directory: PathBuf,
+        /// Built-in system to copy
+        #[arg(long, value_name = "NAME", default_value = "example")]
+        from: String,
     },
-    /// Install a version of a built-in system's program for `--system NAME@VERSION`
+    /// Check a description: start the system, use it, kill a node and isolate one
+    Check(CheckArguments),
+    /// Install a version of a built-in system, for `--system NAME@VERSION`
     Install {
-        /// For example etcd@3.5.1
+        /// For example, etcd@3.5.1
         #[arg(value_name = "NAME@VERSION")]
         system: String,
     },
-    /// Start a system, use it, kill a node, cut one off; say at each step what to change
-    Check(CheckArguments),
+    /// Reproduce published bugs of the built-in systems
+    Bugs(bugs::Arguments),
 }
 
 #[derive(clap::Args)]
 struct CheckArguments {
-    /// A name from `labrys systems`, or the path of a description
+    /// A name from `labrys system list`, or the path of a description
     #[arg(value_name = "NAME|PATH")]
     system: String,
-    /// Number of nodes. Unset: the system's default, or 3
+    /// Number of nodes [default: the system's, or 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=99))]
     nodes: Option<u8>,
     /// Option of the system; repeatable
@@ -77,46 +80,48 @@ struct CheckArguments {
     /// How long the nodes may take to start, and to recover
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, default_value = "30s")]
     recovery_timeout: Duration,
-    /// Directory of the nodes, from the process outside the namespaces, which removes it however this one ends
+    /// Directory for the nodes. The parent process passes it, and removes it however this one ends
     #[arg(long, hide = true, value_name = "DIR")]
     directory: Option<PathBuf>,
 }
 
-pub fn list(arguments: &ListArguments) -> Outcome {
+fn list(json: bool) -> Outcome {
     let mut listed = Vec::new();
     for name in labrys_systems::names() {
         let system = labrys_systems::find(name).map_err(Failure::usage)?;
-        // How to install it, if it is missing on this machine.
+        // The installation command, if the system is not installed.
         let missing =
             find_programs(&system).err().map(|_| system.description.install.clone().unwrap_or_default());
         let summary = &system.description.summary;
-        if !arguments.json {
+        if !json {
             println!("{name:14}{summary}");
             missing.iter().for_each(|install| println!("{:14}not installed: {install}", ""));
         }
         listed.push(json!({ "name": name, "summary": summary, "missing": missing }));
     }
-    if arguments.json {
+    if json {
         print_json(&listed)?;
         return Ok(0);
     }
-    println!("\nTest one: labrys test --system NAME. Your own: docs/systems.md");
+    println!("\nTo test one: labrys test --system NAME. To add your own: labrys system new DIR");
     Ok(0)
 }
 
 pub fn run(arguments: Arguments) -> Outcome {
     match arguments.command {
+        Command::List { json } => list(json),
+        Command::Bugs(arguments) => bugs::run(&arguments),
         Command::Show { system } => show(&labrys_systems::find(&system).map_err(Failure::usage)?),
         Command::Install { system } => {
             let program = labrys_systems::install(&system).map_err(|error| match error {
-                // Its command failed; any other error is one of the name.
+                // The installer failed. Every other error is about the name.
                 ConfigError::Invalid { option: "install", .. } => Failure::environment(error),
                 _ => Failure::usage(error),
             })?;
             println!("{}", program.display());
             Ok(0)
         }
-        Command::Copy { name, directory } => copy(&name, &directory),
+        Command::New { directory, from } => copy(&from, &directory),
         Command::Check(arguments) => check(&arguments),
     }
 }
@@ -150,13 +155,13 @@ fn copy(name: &str, directory: &Path) -> Outcome {
         return Err(Failure::usage(anyhow::anyhow!("{} exists. Use a new directory", directory.display())));
     }
     let files = labrys_systems::files(name).map_err(Failure::usage)?;
-    // Pages describe the original, and have links to others of this project.
+    // The README describes the original system and links into this repository.
     for (file, content) in files.into_iter().filter(|(file, _)| !file.ends_with(".md")) {
         let path = directory.join(file);
         write_file(&path, content)?;
         println!("{}", path.display());
     }
-    println!("\nChange these files, then: labrys system check {}", directory.display());
+    println!("\nEdit these files, then run: labrys system check {}", directory.display());
     Ok(0)
 }
 
@@ -180,7 +185,7 @@ fn check(arguments: &CheckArguments) -> Outcome {
         Entered::Inside(_) => unreachable!("the process inside has a directory"),
         Entered::Finished { exit_code, message, was_asked_to_end } => {
             if exit_code == exit::ENVIRONMENT && !was_asked_to_end {
-                // The files explain it. They are the only thing that is kept.
+                // Keep the logs, which explain the failure.
                 println!("\nLogs: {}", directory.keep().display());
             }
             if let Some(message) = message {
@@ -218,7 +223,7 @@ fn check_inside(
         };
         println!("{sign}  {}: {text}", step.what);
     }));
-    // Otherwise they write into a directory that is removed.
+    // Otherwise the nodes would write into a directory that is being removed.
     crate::runtime()?.block_on(async {
         for node in 0..nodes {
             cluster.kill(node).await?;
@@ -226,13 +231,13 @@ fn check_inside(
         anyhow::Ok(())
     })?;
     if works {
-        println!("\nIt can be tested: labrys test --system {}", arguments.system);
+        println!("\nThe description works. Next: labrys test --system {}", arguments.system);
         return Ok(0);
     }
     let errors = std::fs::read_to_string(&needs.clients_log).unwrap_or_default();
     let last: Vec<&str> = errors.lines().rev().take(10).collect();
     if !last.is_empty() {
-        println!("\nLast lines of what the client wrote to standard error:");
+        println!("\nLast lines of the client's standard error:");
         last.iter().rev().for_each(|line| println!("    {line}"));
     }
     Ok(exit::ENVIRONMENT)

@@ -74,7 +74,7 @@ pub fn find(system: &str, name: &str) -> Result<Bug, ConfigError> {
     bugs.into_iter().find(|bug| bug.name == name).ok_or_else(|| {
         let problem = match known.is_empty() {
             true => format!(
-                "`{system}` has no published bugs here. `labrys bugs --list` shows those of other systems"
+                "`{system}` has no published bugs here. `labrys system bugs --list` shows those of other systems"
             ),
             false => format!("`{system}` has no bug `{name}`. Use {}", known.join(", ")),
         };

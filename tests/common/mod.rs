@@ -24,19 +24,17 @@ pub const UNKNOWN: i32 = 2;
 pub const USAGE: i32 = 254;
 pub const ENVIRONMENT: i32 = 255;
 
-/// The directory of the project.
+/// Returns the root of the workspace.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
+    let mut directories = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    directories.find(|directory| directory.join("Cargo.lock").exists()).unwrap()
 }
 
-/// The path of a built program. Cargo builds `labrys` for these tests; `labrys-store` is beside it.
+/// Returns the path of a binary of this workspace.
 pub fn binary(name: &str) -> PathBuf {
-    let path = Path::new(env!("CARGO_BIN_EXE_labrys")).with_file_name(name);
-    assert!(
-        path.is_file(),
-        "{} is missing: run `cargo xtask test`, or `cargo build -p {name}`",
-        path.display()
-    );
+    // Test executables are in `target/PROFILE/deps`.
+    let path = std::env::current_exe().unwrap().parent().unwrap().with_file_name(name);
+    assert!(path.is_file(), "{} is missing: run `cargo test --workspace`", path.display());
     path
 }
 
@@ -122,9 +120,14 @@ pub fn verdict(run: &Path) -> Value {
     serde_json::from_str(&fs::read_to_string(run.join("verdict.json")).unwrap()).unwrap()
 }
 
-/// `labrys ARGUMENTS` in `directory`. Spaces separate the arguments; others can be added.
+/// Returns the command for `labrys ARGUMENTS` in `directory`. `arguments` is split at whitespace.
 pub fn labrys(directory: &Path, arguments: &str) -> Command {
-    let mut command = Command::new(binary("labrys"));
+    command("labrys", directory, arguments)
+}
+
+/// The same for any binary of this workspace.
+pub fn command(program: &str, directory: &Path, arguments: &str) -> Command {
+    let mut command = Command::new(binary(program));
     command.args(arguments.split_whitespace()).current_dir(directory).stdin(Stdio::null());
     command.env("LABRYS_STORE_BINARY", binary("labrys-store"));
     // On GitHub, a violation that a test expects must not be shown as one of this project.

@@ -26,7 +26,8 @@ The last three accept --help.
 ";
 
 /// The options that both runs of the demo share.
-const DEMO: &str = "test --swarm false --workload register --nemesis partition,pause --nemesis-interval 2s --time-limit 15s";
+const DEMO: &str =
+    "test --swarm false --workload register --nemesis partition,pause --nemesis-interval 2s --time-limit 15s";
 
 /// Followers lag behind the leader even without faults, so every run exposes this defect.
 const DEMO_DEFECT: &str = "follower-read";
@@ -120,7 +121,10 @@ fn cargo(args: &[&str]) -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     // These variables describe xtask. The build script of `ring` watches them, so inheriting them would rebuild half of the workspace.
     for (name, _) in env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+        if name
+            .to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+        {
             command.env_remove(name);
         }
     }

@@ -222,7 +222,7 @@ options! {
     /// journaled (as ext4 and XFS behave; the default for all systems but the reference store), or ext4 (a real one, only for power-cut-plain;
     /// needs root)
     [value_name = "fuse|journaled|ext4"] disk: DiskKind = |_| DiskKind::Fuse;
-    /// System under test: a name from `labrys systems`, or the path of a description; see docs/systems.md
+    /// System under test: a name from `labrys system list`, or the path of a description; see docs/systems.md
     [value_name = "NAME|PATH"] system: String = |_| DEFAULT_SYSTEM.to_owned();
     /// Option of the system under test, e.g. read-mode=lease; repeatable. `labrys system show NAME` lists them
     [value_name = "NAME=VALUE"] option: Vec<String> = |_| Vec::new();
@@ -262,7 +262,7 @@ options! {
     /// Stop the clients at the first violation of the workload's model. Transactions and accounts are checked only at the end
     [value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true"]
     fail_fast: bool = |_| false;
-    /// Enable a known bug of the system, to test Labrys; repeatable. `labrys defects --list` has the names
+    /// Enable a known bug of the system, to test Labrys; repeatable. `cargo xtask defects --list` has the names
     [value_name = "NAME"] defect: Vec<String> = |_| Vec::new();
     /// File with the machines for --testbed ssh; see docs/ssh.md. The first machine is the first node
     [value_name = "HOSTS.TOML"] hosts: Inventory = |_| Inventory::default();

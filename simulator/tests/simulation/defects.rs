@@ -1,4 +1,4 @@
-//! Defects are found, and nothing else is. The whole of it is `labrys defects --testbed sim`; this is a fast part.
+//! Defects are found, and nothing else is. The whole of it is `cargo xtask defects --testbed sim`; this is a fast part.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! A run depends on the code as well as on its file. A change to the simulator or the store can shift events, and the file must
 //! then be regenerated:
-//! `labrys defects --testbed sim --only NAME --no-correct-store --schedules simulator/tests/schedules`.
+//! `cargo xtask defects --testbed sim --only NAME --no-correct-store --schedules simulator/tests/schedules`.
 
 use std::path::{Path, PathBuf};
 

@@ -56,7 +56,7 @@ impl Rivals {
         time_limit: Duration,
         memory_limit_bytes: usize,
     ) -> anyhow::Result<Rivals> {
-        let program = std::env::current_exe().context("finding this program")?;
+        let program = std::env::current_exe().context("finding this program")?.with_file_name("labrys");
         let time_limit_ms = time_limit.as_millis();
         let own = format!(
             "{} check {{}} --model {{model}} --format {format} --check-time-limit {time_limit_ms}ms",

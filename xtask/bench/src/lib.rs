@@ -1,4 +1,4 @@
-//! `labrys bench`: how fast the checker is (`check`), on histories that it makes itself, and how fast others are on the same; how
+//! `cargo xtask bench`: how fast the checker is (`check`), on histories that it makes itself, and how fast others are on the same; how
 //! fast the reference store is ([`store`]), and etcd beside it; how fast the simulator is ([`simulation`]).
 //!
 //! Each row is measured in a process of its own (`row_process`), which the command line starts again as itself with the hidden
@@ -11,8 +11,8 @@
 //! - `rows` is what is measured: the sweep and the promised figures.
 //! - `measure` goes through it, `jobs` starts, awaits and ends processes, `against` has other checkers run.
 //! - `table` is what a person sees.
-//! - [`simulation`] is `labrys bench sim`.
-//! - [`store`] is `labrys bench store`: the reference store, and etcd beside it.
+//! - [`simulation`] is `cargo xtask bench sim`.
+//! - [`store`] is `cargo xtask bench store`: the reference store, and etcd beside it.
 
 #![warn(missing_docs)]
 

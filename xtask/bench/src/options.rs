@@ -1,4 +1,4 @@
-//! The options of `labrys bench check`, and what they choose.
+//! The options of `cargo xtask bench check`, and what they choose.
 
 use std::time::Duration;
 
@@ -25,11 +25,11 @@ A command of --against gets the history as a file. Its time is that of the whole
 is run on the file as well, and the ratio is to that. Exit codes 0, 1 and 2 are valid, invalid and unknown.
 
 Examples:
-  labrys bench check --quick                             about a minute
-  labrys bench check --targets                           only what was promised
-  labrys bench check --only 'unique valid' --only 'five clients=40'
-  labrys bench check --only queue --against 'porcupine-check --model {model} {}'
-  labrys bench check --only transactions --against 'elle-cli --model {model} {}'
+  cargo xtask bench check --quick                             about a minute
+  cargo xtask bench check --targets                           only what was promised
+  cargo xtask bench check --only 'unique valid' --only 'five clients=40'
+  cargo xtask bench check --only queue --against 'porcupine-check --model {model} {}'
+  cargo xtask bench check --only transactions --against 'elle-cli --model {model} {}'
 
 Exit codes: 0, however slow; 1 if a verdict is wrong; 255 if a process cannot be started, or at Ctrl-C.";
 

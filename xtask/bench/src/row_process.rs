@@ -1,4 +1,4 @@
-//! `labrys bench-row`: one measurement in a process of its own, so that its peak memory is its own and whatever it does to
+//! `cargo xtask bench-row`: one measurement in a process of its own, so that its peak memory is its own and whatever it does to
 //! itself ends there. Not for people: a [`Job`] comes in as a line of JSON, [`Reply`]s go out.
 //!
 //! The process leads a group of its own, and when its standard input ends, which the parent holds open, it ends its whole

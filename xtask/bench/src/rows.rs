@@ -1,4 +1,4 @@
-//! What `labrys bench check` measures: kinds of histories, rows, the series of the sweep, and the targets.
+//! What `cargo xtask bench check` measures: kinds of histories, rows, the series of the sweep, and the targets.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! `labrys bench sim`: how fast the simulator is, and how much memory a run holds.
+//! `cargo xtask bench sim`: how fast the simulator is, and how much memory a run holds.
 //!
 //! Each row is measured in a process of its own, on one core: runs of several seeds for the time, then one long run for the memory.
 //! A run is everything from the first start of the nodes to the verdict, so the oracles and the checkers are in it.
@@ -25,9 +25,9 @@ faults (--nemesis all). Seconds are those of one core, spent on whole runs, from
 the most that a run of ten minutes held, history and checkers included, scaled to an hour.
 
 Examples:
-  labrys bench sim
-  labrys bench sim --seeds 50 --json
-  labrys bench sim --markdown docs/performance.md
+  cargo xtask bench sim
+  cargo xtask bench sim --seeds 50 --json
+  cargo xtask bench sim --markdown docs/performance.md
 
 Exit codes: 0, however slow; 1 if a run was not valid; 255 if a process cannot be started, or at Ctrl-C.";
 

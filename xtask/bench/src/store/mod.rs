@@ -1,4 +1,4 @@
-//! `labrys bench store`: the reference store under load, and etcd under the same load in the same run, where it is installed.
+//! `cargo xtask bench store`: the reference store under load, and etcd under the same load in the same run, where it is installed.
 //!
 //! The clusters run on the testbed of the harness (a network namespace per node), one after the other for each figure, on the
 //! same disk; both systems sync every write. The load is closed-loop and talks to the leader without a client library
@@ -65,9 +65,9 @@ pub(crate) fn parse_positive(text: &str) -> Result<Duration, String> {
 /// The text below the options in `--help`.
 pub const AFTER_HELP: &str = "\
 Examples:
-  labrys bench store                                    everything; some ten minutes
-  labrys bench store --no-growth --keys 0 --duration 3s the load of 64 clients, and failover
-  labrys bench store --markdown docs/performance.md     write the tables where the documentation has them
+  cargo xtask bench store                                    everything; some ten minutes
+  cargo xtask bench store --no-growth --keys 0 --duration 3s the load of 64 clients, and failover
+  cargo xtask bench store --markdown docs/performance.md     write the tables where the documentation has them
 
 Exit codes: 0 measured, however slow; 254 wrong usage; 255 the testbed, a node or a file failed.";
 

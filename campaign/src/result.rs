@@ -1,102 +1,153 @@
-//! [`RunResult`]: what came of a run; and `labrys test` in a process of its own: a run re-executes itself in namespaces, which a process can
-//! do only once.
+//! The outcome of one run.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use anyhow::{Context, bail};
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity, Verdict};
-use labrys_harness::interrupt;
+use labrys_harness::config::TestConfig;
 use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::runner::is_usage;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::{Inputs, RunDescription};
 use labrys_simulator::failure::Failure as Violation;
+use labrys_simulator::shrink::Size;
 use serde::{Deserialize, Serialize};
 
-use crate::pipeline::{GITHUB, from_here};
+use crate::files::from_here;
 
-/// What came of a run.
+/// The outcome of one run: a verdict or an error.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunResult {
+    /// The run's seed.
     pub seed: u64,
+    /// The verdict; `None` if the run failed with an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub validity: Option<Validity>,
-    /// The reason for the verdict; empty for most valid runs.
+    /// The checker that decided the verdict, and its reason. Empty for valid runs.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// What it violates, as [`violations`] has it; empty unless it is invalid.
+    /// The run's [`violations`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violates: Vec<Violation>,
-    /// Seconds of the run until the event at which the violation is complete.
+    /// Time from the start of the run to the event that completes the first violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detected_after_s: Option<f64>,
-    /// The checker that found it first.
+    /// The checker that found the first violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detected_by: Option<String>,
+    /// The run directory, if one was written and kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run_directory: Option<PathBuf>,
     /// Why there is no verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Whether the options caused `error`, rather than the environment.
+    #[serde(skip)]
+    pub is_usage_error: bool,
+    /// All zero unless the run was simulated in this process.
+    #[serde(skip)]
+    pub simulation: SimulationStats,
+}
+
+/// The size of a simulated run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SimulationStats {
+    /// Simulated time.
+    pub simulated: Duration,
+    /// Number of events that the simulator handled.
+    pub events: u64,
+    /// Checksum of the history as JSON Lines; 0 unless [`Runner::checksums`](crate::Runner::checksums) is set.
+    pub history_crc32c: u32,
 }
 
 impl RunResult {
-    /// Runs `labrys test` with these arguments. A signal to this process is forwarded to it.
-    pub fn of(arguments: &[String], seed: u64, out: &Path) -> RunResult {
-        let interrupted = || {
-            let reason = interrupt::received()?.to_string();
-            Some(RunResult { seed, validity: Some(Validity::Unknown), reason, ..RunResult::default() })
-        };
-        interrupted().unwrap_or_else(|| {
-            // A child that is interrupted before its run begins prints no result.
-            let failed = |error| interrupted().unwrap_or_else(|| RunResult::failed(seed, &error));
-            result_of(arguments, seed, out).unwrap_or_else(failed)
-        })
+    pub(crate) fn of_verdict(config: &TestConfig, verdict: &Verdict) -> RunResult {
+        let decides =
+            |check: &&CheckVerdict| check.validity == verdict.validity && check.validity != Validity::Valid;
+        RunResult {
+            seed: config.seed.0,
+            validity: Some(verdict.validity),
+            reason: verdict
+                .checks
+                .iter()
+                .find(decides)
+                .map(|check| Violation::from(check).to_string())
+                .unwrap_or_default(),
+            violates: violations(verdict, config.consistency_level()),
+            ..RunResult::default()
+        }
     }
 
+    /// Returns the result of a run that ended with `error` instead of a verdict.
     pub fn failed(seed: u64, error: &anyhow::Error) -> RunResult {
-        RunResult { seed, error: Some(format!("{error:#}")), ..RunResult::default() }
+        RunResult {
+            seed,
+            error: Some(format!("{error:#}")),
+            is_usage_error: is_usage(error),
+            ..RunResult::default()
+        }
     }
 
+    /// Returns whether the run has this verdict.
     pub fn is(&self, validity: Validity) -> bool {
         self.validity == Some(validity)
     }
+}
 
-    pub fn in_words(&self) -> String {
-        if let Some(error) = &self.error {
-            return format!("failed: {error}");
-        }
-        match self.validity {
-            None => "no verdict".to_owned(),
-            Some(Validity::Valid) => "valid".to_owned(),
-            Some(Validity::Unknown) => format!("unknown: {}", self.reason),
-            Some(Validity::Invalid) => {
+impl fmt::Display for RunResult {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.error, self.validity) {
+            (Some(error), _) => write!(formatter, "failed: {error}"),
+            (None, None) => formatter.write_str("no verdict"),
+            (None, Some(Validity::Valid)) => formatter.write_str("valid"),
+            (None, Some(Validity::Unknown)) => write!(formatter, "unknown: {}", self.reason),
+            (None, Some(Validity::Invalid)) => {
                 let after = self.detected_after_s.map(|seconds| format!(" after {seconds:.1} s"));
                 let violation = self.violates.first().map(|violation| format!(": {violation}"));
-                format!("invalid{}{}", after.unwrap_or_default(), violation.unwrap_or_default())
+                write!(formatter, "invalid{}{}", after.unwrap_or_default(), violation.unwrap_or_default())
             }
         }
     }
 }
 
-/// What a run violates that promises `level`. The anomalies of transactions that a checker finds are different violations:
+/// Formats the time to detection of each run, e.g. `2.0 s, –`.
+pub fn detection_times(runs: &[RunResult]) -> String {
+    let time =
+        |run: &RunResult| run.detected_after_s.map_or("–".to_owned(), |after| format!("{after:.1} s"));
+    runs.iter().map(time).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the violations in `verdict`. Each transactional anomaly that `level` prohibits is a separate violation, e.g.
 /// `isolation/G-single-item`.
 pub fn violations(verdict: &Verdict, level: Level) -> Vec<Violation> {
     let all = Violation::all(verdict).into_iter();
     all.flat_map(|violation| by_anomaly(violation, verdict, level)).collect()
 }
 
-/// The checker, or the property, of one of the [`violations`].
+/// Returns the size of a run before or after shrinking, as JSON.
+pub fn size_json(size: &Size) -> serde_json::Value {
+    serde_json::json!({
+        "faults": size.faults,
+        "nodes": size.nodes,
+        "clients": size.clients,
+        "operations": size.operations,
+        "simulated_s": size.simulated.as_secs_f64(),
+    })
+}
+
+/// Returns the checker or property of one of the [`violations`], without the anomaly.
 pub fn checker_of(violation: &Violation) -> &str {
     violation.of.split('/').next().unwrap_or_default()
 }
 
-/// The anomalies that a checker reports, each name once. The violation itself is among them if there is other evidence, or none.
+/// Splits a violation into its distinct anomalies. Keeps the violation itself if it has other evidence, or none.
 fn by_anomaly(violation: Violation, verdict: &Verdict, level: Level) -> Vec<Violation> {
-    let is_it = |check: &&CheckVerdict| check.checker == violation.of && check.validity == Validity::Invalid;
-    let evidence = verdict.checks.iter().filter(is_it).flat_map(CheckVerdict::all_evidence);
+    let matches =
+        |check: &&CheckVerdict| check.checker == violation.of && check.validity == Validity::Invalid;
+    let evidence = verdict.checks.iter().filter(matches).flat_map(CheckVerdict::all_evidence);
     let (mut anomalies, mut has_other_evidence): (Vec<Violation>, bool) = (Vec::new(), false);
     for evidence in evidence.filter(|evidence| level.is_violated_by(evidence)) {
         let Evidence::Anomaly(anomaly) = evidence else {
@@ -114,7 +165,7 @@ fn by_anomaly(violation: Violation, verdict: &Verdict, level: Level) -> Vec<Viol
     anomalies
 }
 
-/// The time of the event at which the earliest violation is complete, and the checker that found it. Transactions must satisfy `level`.
+/// Returns the time, in nanoseconds, of the event that completes the earliest violation, and the checker that found it.
 pub fn first_violation(history: &History, verdict: &Verdict, level: Level) -> Option<(u64, String)> {
     let complete_ns = |evidence: &Evidence| {
         let index = match evidence {
@@ -131,8 +182,8 @@ pub fn first_violation(history: &History, verdict: &Verdict, level: Level) -> Op
     invalid.filter_map(of_check).min_by_key(|(time_ns, _)| *time_ns)
 }
 
-/// What the run in this directory shows of one of its [`violations`], as lines of plain text. `None` if the run is not on this machine.
-pub fn evidence(run_directory: &Path, violation: &str) -> Option<String> {
+/// Returns the counterexample for one of a run's [`violations`] as plain text, or `None` if the run is not on this machine.
+pub(crate) fn evidence(run_directory: &Path, violation: &str) -> Option<String> {
     let directory = RunDirectory::open(run_directory).ok()?;
     let verdict = directory.read_verdict().ok()?;
     let history = read_history(directory.history(), ReadOptions::default()).ok()?.history;
@@ -140,29 +191,9 @@ pub fn evidence(run_directory: &Path, violation: &str) -> Option<String> {
     let inputs = Inputs { history: &history, verdict: &verdict, run: &run };
     let checker = violation.split('/').next();
     let mut cases = Suite::of(&inputs, &directory.history(), None).cases.into_iter();
-    let is_it =
+    let matches =
         |case: &Case| case.validity == Some(Validity::Invalid) && checker == Some(case.checker.as_str());
-    cases.find(is_it).map(|case| case.evidence)
-}
-
-fn result_of(arguments: &[String], seed: u64, out: &Path) -> anyhow::Result<RunResult> {
-    let mut command = Command::new(std::env::current_exe()?);
-    command.arg("test").args(arguments);
-    command.args(["--seed", &seed.to_string(), "--json", "--out"]).arg(out).stdin(Stdio::null());
-    // Its verdict is for this command, not for the pipeline.
-    command.env_remove(GITHUB).envs(labrys_sanitize::secrets::environment());
-    let output = interrupt::child_output(&mut command).context("starting labrys test")?;
-    if !matches!(output.status.code(), Some(0..=2)) {
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let last =
-            stderr.lines().rev().find(|line| line.starts_with("labrys: ")).unwrap_or("no error was printed");
-        bail!("{}: {last}", output.status);
-    }
-    let mut run: RunResult =
-        serde_json::from_slice(&output.stdout).context("reading what labrys test --json printed")?;
-    let directory = RunDirectory::open(run.run_directory.as_deref().context("a run without a directory")?)?;
-    run.violates = violations(&directory.read_verdict()?, directory.read_config()?.consistency_level());
-    Ok(run)
+    cases.find(matches).map(|case| case.evidence)
 }
 
 #[cfg(test)]
@@ -172,7 +203,6 @@ mod tests {
 
     use labrys_checker::CheckConfig;
     use labrys_checker::verdict::IsolationAnomaly;
-    use labrys_harness::config::TestConfig;
     use labrys_history::{Event, EventKind, Process, Value, write_json_lines};
     use labrys_seed::Seed;
 
@@ -189,7 +219,7 @@ mod tests {
         })
     }
 
-    /// The names of what a run violates whose only checker has this evidence.
+    /// Returns the names of the violations of a run whose only checker has this evidence.
     fn names(evidence: Vec<Evidence>) -> Vec<String> {
         let check = CheckVerdict {
             checker: "isolation".to_owned(),

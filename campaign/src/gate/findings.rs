@@ -17,13 +17,13 @@ pub type Findings = BTreeMap<String, Finding>;
 #[serde(try_from = "Written")]
 pub struct Finding {
     pub since: Day,
-    /// Where it is tracked: a number, or an address.
+    /// Issue number or URL.
     pub ticket: String,
-    /// The last day on which it is known. After that it counts as new.
+    /// The last day on which the finding is accepted. After that it counts as new.
     pub expires: Day,
 }
 
-/// A finding as it is in the file. All missing fields are named at once.
+/// The fields are optional here so that one error can name all missing ones.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
@@ -46,13 +46,13 @@ impl TryFrom<Written> for Finding {
     }
 }
 
-/// The name of a failure: `CAMPAIGN/CHECKER`, with anomalies of transactions `CAMPAIGN/CHECKER/ANOMALY`. It has no keys, values or times, so
-/// that all failures of one kind have the same.
+/// Returns `CAMPAIGN/CHECKER`, or `CAMPAIGN/CHECKER/ANOMALY` for transactions. It contains no keys, values or times, so all failures of one
+/// kind share it.
 pub fn signature(campaign: &str, violation: &str) -> String {
     format!("{campaign}/{violation}")
 }
 
-/// Reads a file of findings. Without `is_required`, a missing file has none.
+/// Reads a findings file. A missing file counts as empty unless `is_required`.
 pub fn read(path: &Path, is_required: bool) -> Result<Findings, ConfigError> {
     match std::fs::read_to_string(path) {
         Ok(text) => toml::from_str(&text)
@@ -62,7 +62,7 @@ pub fn read(path: &Path, is_required: bool) -> Result<Findings, ConfigError> {
     }
 }
 
-/// A day in UTC. TOML has dates (`2026-11-21`), JSON has the same as text.
+/// A day in UTC: a date in TOML (`2026-11-21`), a string in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "DateOrText", into = "String")]
 pub struct Day(Date);
@@ -109,7 +109,7 @@ impl Day {
         }
     }
 
-    /// The day as a number: 20261121.
+    /// Returns the day as a number, e.g. 20261121.
     pub fn as_number(self) -> u64 {
         let Day(Date { year, month, day }) = self;
         u64::from(year) * 10_000 + u64::from(month) * 100 + u64::from(day)
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_is_a_date_of_toml_or_its_text_and_survives_json() {
+    fn days_parse_from_dates_and_strings_and_round_trip_through_json() {
         let finding = |expires: &str| {
             let text =
                 format!("['etcd/linearizable']\nsince = 2026-11-21\nticket = '12'\nexpires = {expires}");
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_without_a_ticket_or_an_expiry_is_refused_with_all_that_is_missing() {
+    fn the_error_lists_all_missing_fields() {
         for (fields, missing) in [
             ("since = 2026-11-21\nexpires = 2026-12-31", "missing: `ticket`"),
             ("since = 2026-11-21", "missing: `ticket`, `expires`"),
@@ -160,14 +160,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_file_that_was_named_must_exist() {
+    fn the_default_file_is_optional() {
         let missing = Path::new("/nowhere/findings.toml");
         assert_eq!(read(missing, false).expect("no findings"), Findings::new());
         assert!(read(missing, true).is_err());
     }
 
     #[test]
-    fn a_moment_has_its_day_in_utc() {
+    fn days_are_in_utc() {
         let day = Day::of(UNIX_EPOCH + Duration::from_secs(1_795_232_036));
         assert_eq!((day.to_string().as_str(), day.as_number()), ("2026-11-21", 20_261_121));
     }

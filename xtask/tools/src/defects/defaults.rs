@@ -1,19 +1,20 @@
-//! `labrys defects --defaults`: whether the options that `labrys test` draws find each defect, without being told what to look for; and whether
-//! the correct store passes such runs.
+//! `cargo xtask defects --defaults`: checks that the randomized options of `labrys test` find each defect without hints, and that the
+//! correct store passes the same runs.
 //!
-//! Each search begins at a seed of its own, and takes one run after the other. It has two results: with all that the store shows, and with its nodes
-//! as black boxes, as those of other systems are.
+//! Each search starts from its own seed and has two results: one with all checks, and one with only the black-box checks that other systems get.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
+use indicatif::ProgressBar;
+use labrys_campaign::{RunResult, Seeds, Series, Shard, checker_of, configure, in_parallel};
 use labrys_checker::invariants::RECOVERY;
 use labrys_checker::verdict::Validity;
 use labrys_checker::{Checker as _, inside_of};
-use labrys_harness::config::{Checks, SIMULATOR, TestConfig, TestOptions};
+use labrys_harness::config::{Checks, SIMULATOR, TestConfig, TestOptions, invalid};
 use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
 use labrys_simulator::defects::{DefectFile, seed_of};
@@ -22,43 +23,38 @@ use labrys_simulator::shrink::simulate;
 use serde::Serialize;
 use serde_json::json;
 
-use super::child_run::{RunResult, checker_of};
-use super::defects::{Arguments, conclude};
-use super::in_parallel::in_parallel;
-use super::many_seeds::{HowToSimulate, simulate_seeds};
-use super::sim::progress_bar;
-use super::test::run_of;
-use crate::exit::{Failure, Outcome};
+use super::{Arguments, conclude, run_real};
+use crate::runner;
 
-/// Largest number of runs of a search: five minutes on real nodes.
+/// Maximum number of runs in a search: five minutes on real nodes.
 const RUNS: u64 = 10;
 /// The same in the simulator.
 const RUNS_SIMULATED: u64 = 1_000;
-/// The same with black boxes, on every testbed. Clients never see some defects, and their searches would take most of the time.
+/// The same with black-box checks. Some defects are invisible to clients, and their searches would take most of the time.
 const RUNS_OF_BLACK_BOXES: u64 = 100;
 
-/// In the place of a checker: see [`is_stuck`].
+/// Reported instead of a checker name: see [`is_stuck`].
 const NO_RECOVERY: &str = "no recovery";
 
-/// What the verdicts of the two results of a search rest on.
+/// The checks behind the two results of a search.
 const CHECKS: [Checks; 2] = [Checks::All, Checks::BlackBox];
 
 #[derive(Serialize)]
 struct DefectResult {
     defect: &'static str,
     is_set_aside: bool,
-    /// Why it was not searched for: the simulator cannot express it.
+    /// Why the simulator cannot express the defect, if so.
     not_simulated: Option<&'static str>,
-    /// Why it was not searched for with black boxes: no history can show it.
+    /// Why no history can show the defect, if so.
     hidden_from_clients: Option<&'static str>,
-    /// With all that the store shows.
+    /// Searches with all checks.
     all: Vec<Search>,
-    /// With black boxes.
+    /// Searches with black-box checks.
     black_box: Vec<Search>,
 }
 
 impl DefectResult {
-    /// The first error of each search in which no run had a verdict. Then something is wrong with the machine.
+    /// Returns the first error of each search in which no run had a verdict, which points to a broken machine.
     fn without_any_verdict(&self) -> impl Iterator<Item = String> {
         let searches = self.all.iter().filter(|search| search.errors.len() as u64 == search.runs);
         let errors = searches.filter_map(|search| search.errors.first());
@@ -68,11 +64,11 @@ impl DefectResult {
 
 #[derive(Default, Serialize)]
 struct Search {
-    /// The seed from which its seeds are made.
+    /// The seeds of the runs derive from this.
     number: u64,
-    /// Runs until the defect was found, or all.
+    /// Number of runs, up to and including the one that found the defect.
     runs: u64,
-    /// Time that passed in these runs.
+    /// Total duration of these runs.
     seconds: f64,
     found: Option<Found>,
     /// Runs that ended without a verdict. They count as runs that found nothing: a defect can keep a fault from being undone.
@@ -81,7 +77,6 @@ struct Search {
 
 #[derive(Serialize)]
 struct Found {
-    /// Of the run that shows it.
     seed: u64,
     /// The property or checker that it violates.
     by: String,
@@ -102,9 +97,9 @@ struct Alarm {
     reason: String,
 }
 
-pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Outcome {
+pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow::Result<u8> {
     if arguments.markdown.is_some() && !arguments.set_aside {
-        return Err(Failure::usage(anyhow!("--markdown: the table has all defects. Add --set-aside")));
+        return Err(invalid("--markdown", "the table has all defects. Add --set-aside".to_owned()).into());
     }
     let is_wanted =
         |file: &&&DefectFile| arguments.set_aside || !arguments.only.is_empty() || !file.is_set_aside();
@@ -121,7 +116,7 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Outcome {
             && (defect.hidden_from_clients.is_some() || is_found_by_all(&defect.black_box))
     };
     let mut searched = defects.iter().filter(|defect| defect.not_simulated.is_none());
-    let is_right = (arguments.seeds == 0 || searched.all(is_found)) && correct_store.false_alarms.is_empty();
+    let passed = (arguments.seeds == 0 || searched.all(is_found)) && correct_store.false_alarms.is_empty();
     let results = json!({
         "schema": 1,
         "defects": defects,
@@ -129,11 +124,11 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Outcome {
         "failed": failed,
         "wall_s": started.elapsed().as_secs_f64(),
     });
-    let command = format!("labrys defects --defaults --testbed {}", arguments.testbed);
-    conclude(arguments, &command, &markdown(&defects, &correct_store), &results, &failed, is_right)
+    let command = format!("cargo xtask defects --defaults --testbed {}", arguments.testbed);
+    conclude(arguments, &command, &markdown(&defects, &correct_store), &results, &failed, passed)
 }
 
-/// What a user types: no option but the defect, and what the verdict is to rest on.
+/// Returns the options that a user would type: only the defect and `--checks`.
 fn simulated_options(defect: Option<&DefectFile>, checks: Checks) -> TestOptions {
     TestOptions {
         testbed: Some(SIMULATOR.to_owned()),
@@ -160,7 +155,7 @@ fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Defec
     let tasks: Vec<(usize, u64)> =
         searched.flat_map(|position| arguments.numbers().map(move |number| (position, number))).collect();
     let runs = arguments.runs.unwrap_or(if is_simulated { RUNS_SIMULATED } else { RUNS });
-    let bar = progress_bar(tasks.len() as u64, "searches");
+    let bar = ProgressBar::new(tasks.len() as u64);
     let searches = in_parallel(tasks.iter(), arguments.jobs(tasks.len() as u64), |&(position, number)| {
         let file = files[position];
         let of_black_boxes =
@@ -184,32 +179,32 @@ fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Defec
     results
 }
 
-/// What a run shows with one of [`CHECKS`].
+/// The result of a run under one of [`CHECKS`].
 #[derive(Clone)]
-struct Shown {
-    /// Until the violation, or of the whole run.
+struct Observation {
+    /// Time to the violation, or the length of the run.
     seconds: f64,
     /// The property or checker that it violates.
     violates: Option<String>,
 }
 
-/// Takes runs until the defect was found with each of [`CHECKS`], at most `most_runs` of each. `run` also gets for which of them it is still wanted.
+/// Runs seeds until each of [`CHECKS`] has found the defect or used its `max_runs`. `run` is told which of them still need a result.
 fn search(
     number: u64,
-    most_runs: [u64; 2],
-    run: impl Fn(Seed, [bool; 2]) -> anyhow::Result<[Shown; 2]>,
+    max_runs: [u64; 2],
+    run: impl Fn(Seed, [bool; 2]) -> anyhow::Result<[Observation; 2]>,
 ) -> [Search; 2] {
     let mut searches = CHECKS.map(|_| Search { number, ..Search::default() });
     for seed in (0..).map(|run| seed_of(number, run)) {
-        let wanted = [0, 1].map(|of| searches[of].found.is_none() && searches[of].runs < most_runs[of]);
+        let wanted = [0, 1].map(|of| searches[of].found.is_none() && searches[of].runs < max_runs[of]);
         if !wanted.contains(&true) {
             break;
         }
-        let shown = run(seed, wanted);
+        let observed = run(seed, wanted);
         for (of, search) in searches.iter_mut().enumerate().filter(|(of, _)| wanted[*of]) {
             search.runs += 1;
-            match shown.as_ref().map(|shown| shown[of].clone()) {
-                Ok(Shown { seconds, violates }) => {
+            match observed.as_ref().map(|observed| observed[of].clone()) {
+                Ok(Observation { seconds, violates }) => {
                     search.seconds += seconds;
                     search.found = violates.map(|by| Found { seed: seed.0, by });
                 }
@@ -220,12 +215,12 @@ fn search(
     searches
 }
 
-/// An oracle ends a simulated run at its first violation. Only then is the run with black boxes another one.
-fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Result<[Shown; 2]> {
-    let run = |checks: Checks| -> anyhow::Result<Shown> {
-        let simulated = simulate(&run_of(&simulated_options(Some(file), checks), seed)?.0)?;
+/// An oracle stops a simulated run at its first violation. Only then does the black-box result need a second run.
+fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Result<[Observation; 2]> {
+    let run = |checks: Checks| -> anyhow::Result<Observation> {
+        let simulated = simulate(&configure(&simulated_options(Some(file), checks), seed)?.0)?;
         let violates = Violation::all(&simulated.verdict).into_iter().next().map(|violation| violation.of);
-        Ok(Shown { seconds: simulated.simulated.as_secs_f64(), violates })
+        Ok(Observation { seconds: simulated.simulated.as_secs_f64(), violates })
     };
     let first = run(if wanted[0] { Checks::All } else { Checks::BlackBox })?;
     let is_another = wanted == [true; 2] && first.violates.is_some();
@@ -233,9 +228,11 @@ fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Re
     Ok([first, second])
 }
 
-/// The result with black boxes is that of the checkers which do not look into the nodes.
-fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Shown; 2]> {
-    let child = RunResult::of(&["--defect", file.name(), "--fail-fast"].map(str::to_owned), seed.0, out);
+/// The black-box result counts only the checkers that do not inspect the nodes.
+fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Observation; 2]> {
+    let defect = Some(vec![file.name().to_owned()]);
+    let options = TestOptions { swarm: Some(true), defect, fail_fast: Some(true), ..TestOptions::default() };
+    let child = run_real(options, seed.0, out);
     if let Some(error) = child.error {
         bail!(error);
     }
@@ -247,12 +244,12 @@ fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Shown;
         let is_first = by.is_some() && child.detected_by.as_deref().is_some_and(|first| counts(&first));
         let seconds = child.detected_after_s.filter(|_| is_first);
         let whole_s = TestConfig::defaults().time_limit.as_secs_f64();
-        Shown { seconds: seconds.unwrap_or(whole_s), violates: by.map(str::to_owned) }
+        Observation { seconds: seconds.unwrap_or(whole_s), violates: by.map(str::to_owned) }
     }))
 }
 
-/// Whether real nodes did not recover. The verdict is then unknown, because a slow machine can be the cause; but a user would search for a bug. So
-/// it counts as found, and with the correct store as a false alarm.
+/// Returns whether real nodes failed to recover. The verdict is then unknown, because a slow machine can be the cause. But a user would look
+/// for a bug, so it counts as a detection, or as a false alarm on the correct store.
 fn is_stuck(run: &RunResult) -> bool {
     let verdict =
         run.run_directory.as_ref().and_then(|path| RunDirectory::open(path).ok()?.read_verdict().ok());
@@ -277,16 +274,18 @@ fn print_search(defect: &str, checks: Checks, search: &Search) {
 fn correct_store_simulated(arguments: &Arguments, failed: &mut Vec<String>) -> CorrectStore {
     let count = arguments.correct_seeds().count() as u64;
     let options = simulated_options(None, Checks::All);
-    let how = HowToSimulate { jobs: arguments.jobs(count), keep_going: true, is_summed: false };
-    let bar = progress_bar(count, "runs of the correct store");
-    let results = simulate_seeds(arguments.correct_seeds(), &options, &how, |_, _| bar.inc(1));
-    bar.finish_and_clear();
     let mut store = CorrectStore::default();
-    for (seed, result) in results {
-        match result {
-            Ok(brief) => store.add(brief.run),
-            Err(error) => failed.push(format!("correct store, seed {seed}: {error}")),
-        }
+    // This fails only if there are no runs, because `validate` has checked the range.
+    let Ok(seeds) = Seeds::consecutive(arguments.first_seed, Some(count), Shard::default()) else {
+        return store;
+    };
+    let bar = ProgressBar::new(count);
+    let runs =
+        runner().run_series(&options, &Series { jobs: arguments.jobs, ..Series::of(seeds) }, |_| bar.inc(1));
+    bar.finish_and_clear();
+    for run in runs {
+        failed.extend(run.error.as_ref().map(|error| format!("correct store, seed {}: {error}", run.seed)));
+        store.add(run);
     }
     store
 }
@@ -308,10 +307,11 @@ impl CorrectStore {
 
 fn correct_store_real(arguments: &Arguments, failed: &mut Vec<String>) -> CorrectStore {
     let seeds: Vec<u64> = arguments.correct_seeds().collect();
-    let name = ["--name", "correct-store"].map(str::to_owned);
+    let options =
+        TestOptions { swarm: Some(true), name: Some("correct-store".to_owned()), ..TestOptions::default() };
     let runs = in_parallel(seeds.iter(), arguments.jobs(seeds.len() as u64), |&seed| {
-        let run = RunResult::of(&name, seed, &arguments.out);
-        eprintln!("correct store, seed {seed}: {}", run.in_words());
+        let run = run_real(options.clone(), seed, &arguments.out);
+        eprintln!("correct store, seed {seed}: {run}");
         run
     });
     let mut store = CorrectStore::default();
@@ -443,7 +443,7 @@ mod tests {
         let runs_until = |firsts: [u64; 2]| {
             let run = |seed: Seed, _| {
                 let shows = |first| (seed.0 >= seed_of(1, first).0).then(|| "checker".to_owned());
-                Ok(firsts.map(|first| Shown { seconds: 1.0, violates: shows(first) }))
+                Ok(firsts.map(|first| Observation { seconds: 1.0, violates: shows(first) }))
             };
             let searches = super::search(1, [500, RUNS_OF_BLACK_BOXES], run);
             searches.map(|search| (search.runs, search.found.map(|found| found.seed)))
@@ -456,8 +456,8 @@ mod tests {
     #[test]
     fn a_run_without_a_verdict_counts_and_the_search_goes_on() {
         let run = |seed: Seed, _| match seed == seed_of(1, 0) {
-            true => Err(anyhow!("a fault stays")),
-            false => Ok(CHECKS.map(|_| Shown { seconds: 1.0, violates: Some("checker".to_owned()) })),
+            true => Err(anyhow::anyhow!("a fault stays")),
+            false => Ok(CHECKS.map(|_| Observation { seconds: 1.0, violates: Some("checker".to_owned()) })),
         };
         let [all, black_box] = super::search(1, [5, 0], run);
         assert_eq!((all.runs, all.errors.len(), all.found.is_some(), black_box.runs), (2, 1, true, 0));

@@ -1,7 +1,7 @@
-//! Runs for workers on other machines, and their results, in a stream of NATS JetStream.
+//! A work queue on NATS JetStream: runs for workers, and their results.
 //!
-//! The server delivers each run to one worker, which confirms every few seconds that it still runs. Without that, another worker gets the run.
-//! So a run can be performed twice, but none is lost. A malformed message is reported and moved to `labrys.GATE.rejected`.
+//! The server delivers each run to one worker, which sends a heartbeat every few seconds. Without heartbeats, another worker gets the run. So a
+//! run may execute twice, but none is lost. A malformed message is reported and moved to `labrys.GATE.rejected`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -14,40 +14,40 @@ use async_nats::jetstream::message::PublishMessage;
 use async_nats::jetstream::stream::{self, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, AckKind, Message};
 use async_nats::{ConnectOptions, ServerAddr};
+use labrys_harness::interrupt;
 use labrys_sanitize::{fs, text};
 use serde::{Deserialize, Serialize};
 use tokio::time::{interval, sleep, timeout};
 use tokio_stream::StreamExt;
 
-use crate::commands::child_run::RunResult;
+use crate::RunResult;
 
 /// Name of the stream. Its subjects are `labrys.GATE.run`, `labrys.GATE.result` and `labrys.GATE.rejected`.
 const STREAM: &str = "labrys";
-/// The consumer that all workers have in common, so that each run is delivered to one of them.
+/// The consumer that all workers share, so that each run goes to one of them.
 const WORKERS: &str = "workers";
-/// Another worker gets a run that was not confirmed for this time.
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(10);
-/// A run that this number of workers have not ended has no verdict: it may be what ends them, e.g. because it needs too much memory.
-const MOST_WORKERS: i64 = 5;
-/// Workers drop the runs of a gate that has not asked for results for this time: its `labrys submit` was killed.
-const AWAITED_WITHIN: Duration = Duration::from_secs(120);
-/// The server drops messages of this age.
-const KEPT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// Time that a worker waits for a run before it asks again.
-const WAIT: Duration = Duration::from_secs(5);
-/// Pause after an error of the server.
-const PAUSE: Duration = Duration::from_secs(1);
+/// A run without a heartbeat for this long is redelivered.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A run that has been delivered this often gets no verdict: it may be what kills the workers, e.g. by exhausting their memory.
+const MAX_DELIVERIES: i64 = 5;
+/// Workers drop the runs of a gate that has not polled for results for this long, because its submitter was killed.
+const SUBMITTER_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum age of a message.
+const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// Timeout of a worker's request for a run.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Backoff after a server error.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A run that waits for a worker.
+/// A run that is waiting for a worker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct QueuedRun {
     pub campaign: String,
     pub seed: u64,
-    /// The options of the campaign, as the text of its file.
+    /// The campaign file.
     pub options: String,
 }
 
-/// What came of a run.
 #[derive(Serialize, Deserialize)]
 struct QueuedResult {
     campaign: String,
@@ -60,24 +60,26 @@ pub type QueuedResults = BTreeMap<(String, u64), RunResult>;
 struct Queue {
     server: jetstream::Context,
     stream: Stream,
+    log: fn(&str),
 }
 
-/// Lets workers perform these runs. Gives all results, or those that there are when the budget ends. `on_result` is called after each of them,
-/// with all so far.
-pub async fn perform(
+/// Queues `runs` and returns their results, or as many as have arrived when the budget is spent or a signal arrives. Calls `on_result` with all
+/// results so far after each one.
+pub async fn submit(
     server: &ServerAddr,
     runs: &[QueuedRun],
     budget: Duration,
+    log: fn(&str),
     on_result: impl FnMut(&QueuedResults),
 ) -> anyhow::Result<QueuedResults> {
-    let queue = Queue::open(server).await?;
-    // Several gates can be in the queue, also with the same seed.
+    let queue = Queue::open(server, log).await?;
+    // Gates with the same seed can be queued at the same time, so the name is a timestamp.
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let gate = now.as_nanos().to_string();
     let config = pull::Config {
         durable_name: Some(gate.clone()),
         filter_subject: format!("{STREAM}.{gate}.result"),
-        inactive_threshold: AWAITED_WITHIN,
+        inactive_threshold: SUBMITTER_TIMEOUT,
         ..pull::Config::default()
     };
     let consumer = queue.stream.create_consumer(config).await?;
@@ -88,23 +90,27 @@ pub async fn perform(
             queue.collect(&gate, &consumer, runs, &mut results, on_result)
         )
     };
-    let ended = timeout(budget, all).await;
+    let ended = tokio::select! {
+        ended = timeout(budget, all) => ended.ok(),
+        _ = interrupt::wait() => None,
+    };
     // Workers drop the remaining runs. If the server does not answer, it deletes the consumer later.
     let _ = queue.stream.delete_consumer(&gate).await;
     match ended {
-        Ok(Err(error)) => Err(error),
+        Some(Err(error)) => Err(error),
         _ => Ok(results),
     }
 }
 
-/// Performs one run after the other. Ends only with an error.
+/// Executes one run at a time. Returns only on an error.
 pub async fn serve(
     server: &ServerAddr,
-    perform: impl Fn(&QueuedRun) -> RunResult + Clone + Send + 'static,
+    log: fn(&str),
+    execute: impl Fn(&QueuedRun) -> RunResult + Clone + Send + 'static,
 ) -> anyhow::Result<()> {
-    let queue = Queue::open(server).await?;
+    let queue = Queue::open(server, log).await?;
     loop {
-        let Some(message) = until_answered(|| queue.next_run()).await else { continue };
+        let Some(message) = retry(log, || queue.next_run()).await else { continue };
         let run = match parse_run(&message.payload) {
             Ok(run) => run,
             Err(problem) => {
@@ -114,21 +120,21 @@ pub async fn serve(
         };
         let gate = gate_of(&message);
         if queue.is_awaited(gate).await {
-            let mut result = performed(&message, &run, perform.clone()).await;
+            let mut result = execute_with_heartbeats(&message, &run, execute.clone()).await;
             // An error can quote the whole message, and the server would refuse a result above its size limit forever.
             result.error = result.error.map(|error| text::line(error.replace('\n', " ")));
-            let line = format!("{} seed {}: {}", run.campaign, run.seed, result.in_words());
+            let line = format!("{} seed {}: {result}", run.campaign, run.seed);
             let result = as_message(&QueuedResult { campaign: run.campaign, run: result })?;
             let subject = format!("{STREAM}.{gate}.result");
-            until_answered(|| queue.store(&subject, result.clone())).await;
-            eprintln!("{line}");
+            retry(log, || queue.store(&subject, result.clone())).await;
+            log(&line);
         }
-        // Not earlier: if this worker is killed, another one performs the run. A server that was killed can have forgotten that it delivered the run.
-        // Then it never confirms, and delivers it again. Both results count as one.
+        // Acknowledge only now, so that the run is redelivered if this worker dies. A restarted server may have forgotten the delivery; it then never
+        // confirms and delivers the run again. Duplicate results count once.
         if let Err(error) = message.double_ack().await {
-            eprintln!(
-                "labrys: warning: the queue has not confirmed the end of a run, which may be repeated: {error}"
-            );
+            log(&format!(
+                "labrys: warning: the queue did not acknowledge a finished run, so it may run again: {error}"
+            ));
         }
     }
 }
@@ -152,42 +158,42 @@ fn parse_result(payload: &[u8], expected: &BTreeSet<(&str, u64)>) -> Result<Queu
     Ok(result)
 }
 
-/// Performs a run on another thread, and confirms in that time that it still runs.
-async fn performed(
+/// Executes a run on another thread, and sends heartbeats until it finishes.
+async fn execute_with_heartbeats(
     message: &Message,
     run: &QueuedRun,
-    perform: impl Fn(&QueuedRun) -> RunResult + Send + 'static,
+    execute: impl Fn(&QueuedRun) -> RunResult + Send + 'static,
 ) -> RunResult {
     let (seed, run) = (run.seed, run.clone());
-    if message.info().is_ok_and(|info| info.delivered > MOST_WORKERS) {
+    if message.info().is_ok_and(|info| info.delivered > MAX_DELIVERIES) {
         return RunResult::failed(
             seed,
-            &anyhow!("{MOST_WORKERS} workers have begun it, and none has ended it"),
+            &anyhow!("{MAX_DELIVERIES} workers started this run, and none finished it"),
         );
     }
-    let mut running = tokio::task::spawn_blocking(move || perform(&run));
-    let mut confirmations = interval(CONFIRMED_WITHIN / 4);
+    let mut running = tokio::task::spawn_blocking(move || execute(&run));
+    let mut heartbeats = interval(HEARTBEAT_TIMEOUT / 4);
     loop {
         tokio::select! {
             ended = &mut running => {
                 return ended.unwrap_or_else(|panic| RunResult::failed(seed, &panic.into()));
             }
-            _ = confirmations.tick() => {
-                // The next one follows soon.
+            _ = heartbeats.tick() => {
+                // A lost heartbeat is harmless, because the next one follows soon.
                 let _ = message.ack_with(AckKind::Progress).await;
             }
         }
     }
 }
 
-/// Repeats a request until the server has answered: it can be restarted at any moment.
-async fn until_answered<T, E: Display, F: Future<Output = Result<T, E>>>(request: impl Fn() -> F) -> T {
+/// Retries a request until it succeeds, because the server may be restarting.
+async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(log: fn(&str), request: impl Fn() -> F) -> T {
     loop {
         match request().await {
             Ok(answer) => return answer,
-            Err(error) => eprintln!("labrys: warning: the queue does not answer, trying again: {error}"),
+            Err(error) => log(&format!("labrys: warning: the queue is not responding, retrying: {error}")),
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -197,7 +203,7 @@ fn as_message(content: &impl Serialize) -> anyhow::Result<PublishMessage> {
 
 impl Queue {
     /// Connects to the server, and creates the stream if it is missing.
-    async fn open(address: &ServerAddr) -> anyhow::Result<Queue> {
+    async fn open(address: &ServerAddr, log: fn(&str)) -> anyhow::Result<Queue> {
         let failed = |error: &dyn Display| {
             let (host, port) = (address.host(), address.port());
             anyhow!("--queue: no NATS JetStream at {host}:{port} ({error}). Start it with `nats-server -js`")
@@ -212,11 +218,11 @@ impl Queue {
             name: STREAM.to_owned(),
             subjects: vec![format!("{STREAM}.*.*")],
             retention: RetentionPolicy::WorkQueue,
-            max_age: KEPT,
+            max_age: MAX_AGE,
             ..stream::Config::default()
         };
         let stream = server.get_or_create_stream(config).await.map_err(|error| failed(&error))?;
-        Ok(Queue { server, stream })
+        Ok(Queue { server, stream, log })
     }
 
     async fn store(&self, subject: &str, message: PublishMessage) -> anyhow::Result<()> {
@@ -227,9 +233,9 @@ impl Queue {
     async fn store_runs(&self, gate: &str, runs: &[QueuedRun]) -> anyhow::Result<()> {
         let subject = format!("{STREAM}.{gate}.run");
         for run in runs {
-            // The server drops what it has already.
+            // The server deduplicates by message ID.
             let message = as_message(run)?.message_id(format!("{gate}/{}/{}", run.campaign, run.seed));
-            until_answered(|| self.store(&subject, message.clone())).await;
+            retry(self.log, || self.store(&subject, message.clone())).await;
         }
         Ok(())
     }
@@ -240,11 +246,11 @@ impl Queue {
         let copied = self.store(&subject, PublishMessage::build().payload(message.payload.clone())).await;
         let copy =
             copied.map_or_else(|error| format!("not kept: {error}"), |()| format!("moved to {subject}"));
-        eprintln!(
+        (self.log)(&format!(
             "labrys: warning: set aside a malformed message ({}): {}. Check that all machines run the same version of Labrys",
             text::line(copy),
             text::line(problem)
-        );
+        ));
         // If the acknowledgement is lost, the message is delivered and rejected again.
         let _ = message.ack().await;
     }
@@ -264,7 +270,7 @@ impl Queue {
             let message = match messages.next().await {
                 Some(Ok(message)) => message,
                 next => {
-                    // After an error, the client connects again.
+                    // The client reconnects after an error.
                     if next.is_some() && self.is_awaited(gate).await {
                         continue;
                     }
@@ -282,7 +288,7 @@ impl Queue {
             };
             message.ack().await.map_err(anyhow::Error::from_boxed)?;
             let known = results.entry((campaign, run.seed)).or_insert_with(|| run.clone());
-            // Of two results of a run, the worse counts, as for `labrys merge`.
+            // If a run has two results, the worse one counts.
             if run.validity > known.validity {
                 *known = run;
             }
@@ -291,22 +297,22 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether a `labrys submit` waits for the results of this gate.
+    /// Returns whether a submitter is waiting for the results of this gate.
     async fn is_awaited(&self, gate: &str) -> bool {
         let consumer = self.stream.consumer_info(gate).await;
         !consumer.is_err_and(|error| error.kind() == ConsumerInfoErrorKind::NotFound)
     }
 
-    /// The next run for this worker; `None` if there was none for some time.
+    /// Returns the next run, or `None` after a timeout.
     async fn next_run(&self) -> anyhow::Result<Option<Message>> {
         let config = pull::Config {
             durable_name: Some(WORKERS.to_owned()),
             filter_subject: format!("{STREAM}.*.run"),
-            ack_wait: CONFIRMED_WITHIN,
+            ack_wait: HEARTBEAT_TIMEOUT,
             ..pull::Config::default()
         };
         let workers = self.stream.get_or_create_consumer(WORKERS, config).await?;
-        let mut messages = workers.batch().max_messages(1).expires(WAIT).messages().await?;
+        let mut messages = workers.batch().max_messages(1).expires(FETCH_TIMEOUT).messages().await?;
         messages.next().await.transpose().map_err(anyhow::Error::from_boxed)
     }
 }

@@ -1,12 +1,11 @@
-//! The harness is good if it finds each defect of the store: every campaign of `labrys defects` ends invalid with the defect enabled,
+//! The harness is good if it finds each defect of the store: every campaign of `cargo xtask defects` ends invalid with the defect enabled,
 //! names evidence, and draws it. (That the correct store is valid under faults is in `campaigns.rs`.)
-
-mod common;
 
 use std::fs;
 use std::path::Path;
 
-use common::{ENVIRONMENT, USAGE, finish, labrys, names_in, root, run, whole_machine};
+use crate::common::{ENVIRONMENT, Finished, USAGE, finish, names_in, root, whole_machine};
+use crate::tools;
 use serde_json::Value;
 
 /// How long a campaign may look before the defect counts as missed, in seconds of the campaign's own time.
@@ -14,6 +13,10 @@ const BUDGET_S: f64 = 60.0;
 
 /// Real machines interleave the same plan differently each time: a defect counts as missed when so many seeds miss it.
 const SEEDS: u64 = 3;
+
+fn run(directory: &Path, arguments: &str) -> Finished {
+    finish(&mut tools(directory, arguments))
+}
 
 /// The defects whose files have a campaign on real nodes, by name.
 fn with_campaign() -> Vec<String> {
@@ -43,12 +46,11 @@ fn every_file_is_listed() {
 fn a_table_of_runs_that_failed_is_not_written() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
-    let page =
-        "before\n<!-- made by `labrys defects`: begin -->\nold\n<!-- made by `labrys defects`: end -->\n";
+    let page = "before\n<!-- made by `cargo xtask defects`: begin -->\nold\n<!-- made by `cargo xtask defects`: end -->\n";
     let file = directory.path().join("defects.md");
     fs::write(&file, page).unwrap();
     let arguments = "defects --seeds 1 --correct-store-runs 1 --json --markdown defects.md";
-    let mut command = labrys(directory.path(), arguments);
+    let mut command = tools(directory.path(), arguments);
     let finished =
         finish(command.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store")).expect_code(ENVIRONMENT);
     let expected = format!("{} of the runs ended without a verdict", with_campaign().len() + 1);
@@ -56,7 +58,7 @@ fn a_table_of_runs_that_failed_is_not_written() {
     assert_eq!(fs::read_to_string(&file).unwrap(), page, "what was known stays");
     assert_eq!(table["false_alarms"], 0, "a run without a verdict raises no alarm");
     let mut command =
-        labrys(directory.path(), "defects --defaults --only follower-read --runs 2 --no-correct-store");
+        tools(directory.path(), "defects --defaults --only follower-read --runs 2 --no-correct-store");
     let finished = finish(command.env("LABRYS_STORE_BINARY", "/nowhere/labrys-store"));
     finished.expect_code(ENVIRONMENT).expect_words(&["follower-read, seed 1000000: "]);
 }

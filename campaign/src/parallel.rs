@@ -1,31 +1,30 @@
-//! [`in_parallel`]: many tasks on all cores.
+//! An order-preserving parallel map over a lazy iterator.
 
 use std::sync::{Mutex, PoisonError};
 
-const MOST_JOBS: u64 = 1024;
+const MAX_JOBS: u64 = 1024;
 
-/// How many of `tasks` tasks to perform at the same time: `wanted`, or as many as there are cores. More threads than tasks, or than any
-/// machine has cores, only cost memory.
-pub fn jobs(wanted: Option<u64>, tasks: u64) -> u64 {
+/// Returns the number of threads for `tasks` tasks: `requested`, or one per core, but never more than there are tasks.
+pub fn job_count(requested: Option<u64>, tasks: u64) -> u64 {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
-    wanted.unwrap_or(cores).min(tasks).min(MOST_JOBS)
+    requested.unwrap_or(cores).min(tasks).min(MAX_JOBS)
 }
 
-/// Performs every task, `jobs` at a time. They begin in their order, and the results are in this order.
+/// Runs `tasks` on `jobs` threads. Tasks start in order, and the results are returned in the same order.
 pub fn in_parallel<T, R: Send>(
     tasks: impl Iterator<Item = T> + Send,
     jobs: u64,
-    perform: impl Fn(T) -> R + Sync,
+    run: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {
     let tasks = Mutex::new(tasks.enumerate());
     let mut done: Vec<(usize, R)> = std::thread::scope(|scope| {
         let work = || {
             let mut done = Vec::new();
             loop {
-                // Other threads must not wait until this task ends.
+                // A separate statement, so that the lock is released before the task runs.
                 let next = tasks.lock().unwrap_or_else(PoisonError::into_inner).next();
                 let Some((position, task)) = next else { return done };
-                done.push((position, perform(task)));
+                done.push((position, run(task)));
             }
         };
         let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
@@ -43,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_results_are_in_the_order_of_the_tasks_for_any_number_of_jobs() {
+    fn results_keep_the_order_of_the_tasks() {
         for jobs in [1, 7, 200] {
             let squares = in_parallel(0..100_u64, jobs, |task| task * task);
             assert!(squares.iter().copied().eq((0..100_u64).map(|task| task * task)), "{squares:?}");
@@ -52,7 +51,7 @@ mod tests {
 
     #[test]
     fn there_are_no_more_jobs_than_tasks() {
-        assert_eq!((jobs(Some(7), 3), jobs(Some(2), 3), jobs(None, 1)), (3, 2, 1));
-        assert_eq!(jobs(Some(u64::MAX), u64::MAX), MOST_JOBS);
+        assert_eq!((job_count(Some(7), 3), job_count(Some(2), 3), job_count(None, 1)), (3, 2, 1));
+        assert_eq!(job_count(Some(u64::MAX), u64::MAX), MAX_JOBS);
     }
 }

@@ -1,13 +1,15 @@
-//! Results and their summary: what counts as new, and what shards come to together.
+//! Tests of known findings, exit codes and merging.
 
 use std::time::UNIX_EPOCH;
 
+use anyhow::anyhow;
+
 use super::findings::Finding;
 use super::results::Reproduction;
-use super::summary::Counts;
+use super::summary::{Counts, INCOMPLETE};
 use super::*;
 
-/// A run with this verdict, which violates what these checkers are for.
+/// Returns a run with this verdict and a violation of each checker.
 fn run_with(seed: u64, validity: Validity, checkers: &[&str]) -> RunResult {
     let violation = |checker: &&str| Violation {
         of: (*checker).to_owned(),
@@ -45,6 +47,7 @@ fn shard(number: u64, count: u64, runs: Vec<RunResult>, findings: &[(&str, u64)]
         day: day(10),
         shard_count: count,
         shards: BTreeSet::from([number]),
+        interrupted: false,
         campaigns: BTreeMap::from([("a".to_owned(), runs)]),
         findings: findings.iter().map(finding).collect(),
         reproductions: BTreeMap::new(),
@@ -60,7 +63,7 @@ fn exit_code(results: &Results) -> u8 {
 }
 
 #[test]
-fn failures_of_one_kind_have_one_signature_whatever_their_keys_and_times() {
+fn signatures_ignore_keys_and_times() {
     let results = whole(vec![invalid(1, &["linearizable"]), invalid(2, &["linearizable"])], &[]);
     let summary = Summary::of(&results, Vec::new());
     let kinds: Vec<_> = summary.failures.iter().map(|(name, kind)| (name.as_str(), kind.runs)).collect();
@@ -137,7 +140,7 @@ fn an_expired_finding_counts_as_new_from_the_next_day_on() {
 }
 
 #[test]
-fn a_finding_that_no_run_has_is_reported_once_all_shards_are_there() {
+fn an_unseen_finding_is_reported_only_with_all_shards() {
     let known = [("a/linearizable", 10), ("a/replicas-agree", 10)];
     let runs = || vec![invalid(1, &["linearizable"])];
     assert_eq!(Summary::of(&whole(runs(), &known), Vec::new()).not_seen, ["a/replicas-agree"]);
@@ -146,19 +149,27 @@ fn a_finding_that_no_run_has_is_reported_once_all_shards_are_there() {
 
 #[test]
 fn a_failed_environment_is_never_an_invalid_result() {
-    assert_eq!(exit_code(&whole(vec![valid(1), failed(2)], &[])), exit::ENVIRONMENT);
+    assert_eq!(exit_code(&whole(vec![valid(1), failed(2)], &[])), INCOMPLETE);
     assert_eq!(exit_code(&whole(vec![failed(1), invalid(2, &["linearizable"])], &[])), 1);
     assert_eq!(exit_code(&whole(vec![run_with(1, Validity::Unknown, &[])], &[])), 2);
     assert_eq!(exit_code(&whole(Vec::new(), &[])), 2, "without a run nothing is known");
     let results = whole(vec![failed(2)], &[]);
-    let files = PipelineFiles::default();
-    let concluded = conclude(&results, Vec::new(), false, Path::new("gate.toml"), &mut Pipeline::new(&files));
-    let error = concluded.expect_err("no verdict").error.to_string();
+    let error = Summary::of(&results, Vec::new()).outcome().expect_err("no verdict").to_string();
     assert!(error.contains("a seed 2: failed: no namespaces"), "{error}");
 }
 
 #[test]
-fn shards_come_to_the_same_as_the_whole_and_count_once() {
+fn an_interrupted_gate_or_shard_is_never_valid() {
+    let interrupted = |results| Results { interrupted: true, ..results };
+    assert_eq!(exit_code(&interrupted(whole(vec![valid(1)], &[]))), 2);
+    assert_eq!(exit_code(&interrupted(whole(vec![invalid(1, &["linearizable"])], &[]))), 1);
+    let mut merged = shard(1, 2, vec![valid(1)], &[]);
+    merged.join(interrupted(shard(2, 2, vec![valid(2)], &[]))).expect("the same gate");
+    assert_eq!(exit_code(&merged), 2);
+}
+
+#[test]
+fn merged_shards_equal_the_whole_and_duplicates_count_once() {
     let runs = [valid(1), invalid(2, &["linearizable"]), valid(3), failed(4)];
     let of_shard = |number: u64| {
         let own = runs.iter().filter(|run| run.seed % 2 == number % 2).cloned().collect();
@@ -174,7 +185,7 @@ fn shards_come_to_the_same_as_the_whole_and_count_once() {
 }
 
 #[test]
-fn of_two_results_of_a_run_the_worse_counts() {
+fn the_worse_of_two_results_counts() {
     let results = [failed(1), valid(1), run_with(1, Validity::Unknown, &[]), invalid(1, &["linearizable"])];
     for (better, worse) in results.iter().zip(&results[1..]) {
         for (first, second) in [(better, worse), (worse, better)] {
@@ -196,7 +207,7 @@ fn shards_of_different_gates_are_not_joined() {
     ];
     for (what, other) in others {
         let error = first.clone().join(other).expect_err(what).to_string();
-        assert!(error.starts_with(&format!("the {what} of this gate")), "{error}");
+        assert!(error.starts_with(&format!("the shards differ in their {what}")), "{error}");
     }
 }
 
@@ -213,7 +224,7 @@ fn results_can_move_to_another_directory_and_are_read_back() {
         failed: 2,
     };
     results.reproductions.insert("a/linearizable".to_owned(), reproduction(&here));
-    write(&results, &here).expect("written");
+    results.write(&here).expect("written");
     fs::rename(here.join(FILE), there.join(FILE)).expect("moved");
     let read = Results::read(&there).expect("read");
     assert_eq!(read.reproductions["a/linearizable"], reproduction(&there));

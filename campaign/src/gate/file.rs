@@ -1,4 +1,4 @@
-//! `gate.toml`: the campaigns of a gate, and how long they run.
+//! `gate.toml`: the campaigns of a gate and their limits.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,32 +14,31 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::findings::{self, Findings};
-use crate::commands::test::run_of;
+use crate::configure;
 
-/// How often a new failure is repeated, if the file does not say.
-const REPETITIONS: u64 = 3;
+const DEFAULT_REPETITIONS: u64 = 3;
 
-/// A gate, ready to run.
+/// A validated gate file.
 pub struct GateFile {
-    /// Time for all campaigns.
-    pub budget: Duration,
-    /// Number of runs of each campaign, in all shards together; `None`: as many as the budget allows.
-    pub runs: Option<u64>,
-    /// Number of times that a new failure of real nodes is repeated.
-    pub repetitions: u64,
-    /// Number of simulated runs to make a new failure smaller; 0: it stays as it is.
-    pub shrink_runs: u64,
-    pub findings: Findings,
-    /// The options of the campaigns, by name. Their seeds have no meaning.
-    pub campaigns: BTreeMap<String, TestOptions>,
+    /// Time for all campaigns together.
+    pub budget: Option<Duration>,
+    /// Number of runs per campaign, over all shards.
+    pub test_count: Option<u64>,
+    /// How often a new violation on real nodes is repeated.
+    pub(super) repetitions: u64,
+    /// Number of simulated runs spent on shrinking a new violation; 0 disables shrinking.
+    pub(super) shrink_runs: u64,
+    pub(super) findings: Findings,
+    /// The campaigns by name. Their seeds are ignored.
+    pub(super) campaigns: BTreeMap<String, TestOptions>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct Written {
-    #[serde(with = "humantime_serde")]
-    budget: Duration,
-    runs: Option<u64>,
+    #[serde(default, with = "humantime_serde")]
+    budget: Option<Duration>,
+    test_count: Option<u64>,
     repetitions: Option<u64>,
     shrink_runs: Option<u64>,
     findings: Option<PathBuf>,
@@ -48,40 +47,37 @@ struct Written {
 
 #[derive(Debug)]
 enum Campaign {
-    /// The path of its own file.
     File(PathBuf),
     Options(Box<TestOptions>),
 }
 
 impl GateFile {
-    /// Reads a gate with its campaigns and findings. Their paths are relative to its directory.
+    /// Reads a gate file with its campaigns and findings, whose paths are relative to its directory.
+    ///
+    /// A file without any key of a gate is read as a single campaign, named after the file.
     pub fn read(path: &Path) -> anyhow::Result<GateFile> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-        let written: Written = toml::from_str(&text)
-            .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
-        GateFile::of(written, path)
-    }
-
-    /// A gate of one campaign without a limit of time. `path` is a file with options of `labrys test`.
-    pub fn of_campaign(path: &Path, runs: u64) -> anyhow::Result<GateFile> {
+        let malformed = |source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) };
+        let table: toml::Table = text.parse().map_err(malformed)?;
+        if ["campaigns", "budget", "test-count"].iter().any(|key| table.contains_key(*key)) {
+            return GateFile::validate(toml::from_str(&text).map_err(malformed)?, path);
+        }
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let campaign = Campaign::File(path.file_name().unwrap_or_default().into());
-        let written = Written {
-            budget: Duration::MAX,
-            runs: Some(runs),
-            repetitions: None,
-            shrink_runs: None,
-            findings: None,
-            campaigns: BTreeMap::from([(name, campaign)]),
-        };
-        GateFile::of(written, path)
+        GateFile::validate(
+            Written { campaigns: BTreeMap::from([(name, campaign)]), ..Written::default() },
+            path,
+        )
     }
 
-    fn of(written: Written, path: &Path) -> anyhow::Result<GateFile> {
+    fn validate(written: Written, path: &Path) -> anyhow::Result<GateFile> {
         let file = path.display();
         ensure!(!written.campaigns.is_empty(), "{file}: no campaign. Add a table [campaigns.NAME]");
-        ensure!(written.runs != Some(0), "{file}: runs = 0 leaves nothing to run. Use at least 1");
+        ensure!(
+            written.test_count != Some(0),
+            "{file}: test-count = 0 leaves nothing to run. Use at least 1"
+        );
         let directory = path.parent().unwrap_or(Path::new(""));
         let mut campaigns = BTreeMap::new();
         for (name, campaign) in written.campaigns {
@@ -92,8 +88,8 @@ impl GateFile {
         let findings = written.findings.as_deref().unwrap_or(Path::new("findings.toml"));
         Ok(GateFile {
             budget: written.budget,
-            runs: written.runs,
-            repetitions: written.repetitions.unwrap_or(REPETITIONS),
+            test_count: written.test_count,
+            repetitions: written.repetitions.unwrap_or(DEFAULT_REPETITIONS),
             shrink_runs: written.shrink_runs.unwrap_or(Limits::default().runs),
             findings: findings::read(&directory.join(findings), written.findings.is_some())?,
             campaigns,
@@ -102,20 +98,20 @@ impl GateFile {
 }
 
 impl Campaign {
-    /// Its options, which make sense.
+    /// Returns the validated options.
     fn options(self, name: &str, directory: &Path) -> Result<TestOptions, ConfigError> {
         let options = match self {
             Campaign::File(file) => TestOptions::read(&directory.join(file))?,
-            // As `labrys test` without options.
+            // Like `labrys test` without options.
             Campaign::Options(options) if *options == TestOptions::default() => {
                 TestOptions { swarm: Some(true), ..TestOptions::default() }
             }
             Campaign::Options(options) => *options,
         };
-        // The signatures of its failures have its name, too.
+        // Run directories and signatures use the same name.
         let own = TestOptions { name: Some(name.to_owned()), ..TestOptions::default() };
         let options = own.or(options);
-        run_of(&options, Seed(0)).map(|_| options)
+        configure(&options, Seed(0)).map(|_| options)
     }
 }
 
@@ -153,11 +149,11 @@ mod tests {
         let file = directory.path().join("gate.toml");
         std::fs::write(&file, text).expect("written");
         let error = GateFile::read(&file).err().unwrap_or_else(|| panic!("no error: {text}"));
-        crate::exit::in_words(&error)
+        format!("{error:#}")
     }
 
     #[test]
-    fn a_campaign_is_a_file_or_options_and_its_name_is_that_of_its_runs() {
+    fn campaigns_are_files_or_inline_tables() {
         let directory = tempfile::tempdir().expect("a directory");
         let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).expect(name);
         write("small.toml", "name = 'other'\nnodes = 3\ntestbed = 'sim'");
@@ -171,21 +167,21 @@ mod tests {
             (name.as_str(), options.nodes)
         });
         assert_eq!(campaigns.collect::<Vec<_>>(), [("large", Some(7)), ("small", Some(3))]);
-        assert_eq!((gate.budget, gate.repetitions), (Duration::from_secs(600), 3));
-        assert!(gate.findings.is_empty() && gate.runs.is_none());
+        assert_eq!((gate.budget, gate.repetitions), (Some(Duration::from_secs(600)), 3));
+        assert!(gate.findings.is_empty() && gate.test_count.is_none());
     }
 
     #[test]
-    fn a_file_with_options_alone_is_a_gate_with_one_campaign() {
+    fn a_campaign_file_is_a_gate_with_one_campaign() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("small.toml");
         std::fs::write(&file, "nodes = 3\ntestbed = 'sim'").expect("written");
-        let gate = GateFile::of_campaign(&file, 1000).expect("a gate");
-        assert_eq!((gate.runs, gate.campaigns["small"].nodes), (Some(1000), Some(3)));
+        let gate = GateFile::read(&file).expect("a gate");
+        assert_eq!((gate.test_count, gate.campaigns["small"].nodes), (None, Some(3)));
     }
 
     #[test]
-    fn runs_draw_their_options_if_the_campaign_says_so_or_has_none() {
+    fn options_are_randomized_on_request_or_if_none_is_set() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("gate.toml");
         let text = "budget = '1m'\n[campaigns.none]\n[campaigns.some]\nnodes = 3\n[campaigns.drawn]\nnodes = 3\nswarm = true";
@@ -196,10 +192,10 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_place() {
+    fn errors_name_their_location() {
         for (text, words) in [
             ("budget = '1m'\n[campaigns]", "gate.toml: no campaign"),
-            ("budget = '1m'\nruns = 0\n[campaigns.a]", "gate.toml: runs = 0"),
+            ("budget = '1m'\ntest-count = 0\n[campaigns.a]", "gate.toml: test-count = 0"),
             ("budget = 'long'\n[campaigns.a]", "line 1"),
             ("budget = '1m'\n[campaigns.a]\nnodez = 3", "line 3"),
             ("budget = '1m'\n[campaigns]\na = 7", "options of `labrys test`, or the path of a file"),
@@ -213,8 +209,8 @@ mod tests {
     }
 
     #[test]
-    fn the_examples_of_the_documentation_are_read() {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/gate.md");
+    fn the_documented_examples_parse() {
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/gate.md");
         let page = std::fs::read_to_string(page).expect("the page");
         let examples: Vec<&str> = page
             .split("```toml\n")

@@ -1,12 +1,11 @@
-//! `labrys bench` from end to end: it measures, prints what it measured, and leaves nothing behind.
-
-mod common;
+//! `cargo xtask bench` from end to end: it measures, prints what it measured, and leaves nothing behind.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use common::{ENVIRONMENT, USAGE, eventually, finish, labrys, left_since, names_in, traces, whole_machine};
+use crate::common::{ENVIRONMENT, USAGE, eventually, finish, left_since, names_in, traces, whole_machine};
+use crate::tools;
 
 /// The smallest row that there is.
 const ROW: [&str; 2] = ["--only", "unique ops=1000 clients=10 valid"];
@@ -14,7 +13,7 @@ const ROW: [&str; 2] = ["--only", "unique ops=1000 clients=10 valid"];
 #[test]
 fn a_row_is_measured_in_a_process_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
-    let finished = finish(labrys(directory.path(), "bench check --quick --json").args(ROW)).expect_code(0);
+    let finished = finish(tools(directory.path(), "bench check --quick --json").args(ROW)).expect_code(0);
     let report = finished.expect_words(&["unique, valid, by length"]).json();
     let rows = &report["series"][0]["rows"];
     assert_eq!(rows.as_array().map(Vec::len), Some(1));
@@ -29,7 +28,7 @@ fn another_checker_is_judged_by_its_exit_code_and_ended_at_its_limit() {
     let directory = tempfile::tempdir().unwrap();
     let commands =
         ["cp {} copy", "test {model} != register # {}", "exit 2 # {}", "exit 7 # {}", SLEEPING].into_iter();
-    let mut bench = labrys(directory.path(), "bench check --quick --json --row-time-limit 3s");
+    let mut bench = tools(directory.path(), "bench check --quick --json --row-time-limit 3s");
     bench.args(ROW).args(commands.flat_map(|command| ["--against", command]));
     let report = finish(&mut bench).expect_code(0).json();
     // The first one is `labrys check`.
@@ -47,11 +46,11 @@ fn another_checker_is_judged_by_its_exit_code_and_ended_at_its_limit() {
 fn another_checker_gets_transactions_as_jepsen_writes_them() {
     let directory = tempfile::tempdir().unwrap();
     let filter = "list-append ops=1000";
-    let mark = |end: &str| format!("<!-- made by `labrys bench check --only '{filter}'`: {end} -->\n");
+    let mark = |end: &str| format!("<!-- made by `cargo xtask bench check --only '{filter}'`: {end} -->\n");
     let page = directory.path().join("page.md");
     fs::write(&page, mark("begin") + &mark("end")).unwrap();
     let other = r"test {model} = list-append && grep -q ':type :ok, .*:f :txn, :value \[\[:' {}";
-    let mut bench = labrys(directory.path(), "bench check --quick --json --markdown page.md");
+    let mut bench = tools(directory.path(), "bench check --quick --json --markdown page.md");
     let report = finish(bench.args(["--only", filter, "--against", other])).expect_code(0).json();
     let row = &report["series"][0]["rows"][0];
     assert_eq!(row["validity"], "valid");
@@ -64,7 +63,7 @@ fn another_checker_gets_transactions_as_jepsen_writes_them() {
 fn wrong_options_are_usage() {
     let directory = tempfile::tempdir().unwrap();
     let refused = |words: [&str; 2], problem: &str| {
-        finish(labrys(directory.path(), "bench check").args(words)).expect_one_clear_error(USAGE, &[problem]);
+        finish(tools(directory.path(), "bench check").args(words)).expect_one_clear_error(USAGE, &[problem]);
     };
     refused(["--against", "true"], "--against 'true': no {} where the file should stand");
     refused(["--only", "nothing"], "no row is chosen");
@@ -76,7 +75,7 @@ fn an_interrupted_measurement_leaves_no_process() {
         let directory = tempfile::tempdir().unwrap();
         let temporary = directory.path().join("temporary");
         fs::create_dir(&temporary).unwrap();
-        let mut bench = labrys(directory.path(), "bench check --quick --row-time-limit 10m");
+        let mut bench = tools(directory.path(), "bench check --quick --row-time-limit 10m");
         bench.args(ROW).args(["--against", SLEEPING]).env("TMPDIR", &temporary);
         let mut bench = bench.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         eventually(60, "the command runs", || sleeping(directory.path()).ok_or("not yet"));
@@ -109,10 +108,12 @@ fn the_store_is_measured_under_load_and_without_its_leader() {
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
     let page = directory.path().join("performance.md");
-    let (begin, end) =
-        ("<!-- made by `labrys bench store`: begin -->\n", "<!-- made by `labrys bench store`: end -->\n");
+    let (begin, end) = (
+        "<!-- made by `cargo xtask bench store`: begin -->\n",
+        "<!-- made by `cargo xtask bench store`: end -->\n",
+    );
     fs::write(&page, format!("before\n{begin}old\n{end}after\n")).unwrap();
-    let mut bench = labrys(directory.path(), "bench store --no-etcd --no-growth --keys 500 --failovers 1");
+    let mut bench = tools(directory.path(), "bench store --no-etcd --no-growth --keys 500 --failovers 1");
     bench.args(["--duration", "300ms", "--warm-up", "100ms", "--json", "--markdown", "performance.md"]);
     let report = finish(&mut bench).expect_code(0).json();
     let rows = report["rows"].as_array().unwrap();

@@ -1,9 +1,10 @@
-//! [`Summary`]: the results of a gate, counted, with its exit code.
+//! Summarizes the results of a gate for the terminal and for CI, and decides its exit code.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use anyhow::bail;
 use labrys_checker::verdict::Validity;
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::summary::word;
@@ -11,24 +12,39 @@ use serde::Serialize;
 
 use super::findings::{Finding, signature};
 use super::results::{Reproduction, Results, Status};
-use crate::commands::child_run::{RunResult, evidence};
-use crate::exit;
-use crate::pipeline::from_here;
+use crate::RunResult;
+use crate::files::from_here;
+use crate::result::evidence;
 
-/// What a gate found.
-#[derive(Debug, Serialize)]
-pub struct Summary<'a> {
-    pub exit_code: u8,
-    pub campaigns: BTreeMap<&'a str, Counts>,
-    /// All kinds of failures, by signature.
-    pub failures: BTreeMap<String, FailureKind<'a>>,
-    /// The known failures that no run had. Empty if shards are missing, because they may have seen them.
-    pub not_seen: Vec<&'a str>,
-    pub missing_shards: Vec<u64>,
-    pub first_error: Option<String>,
+/// The exit code if results are missing because the harness or the environment failed.
+pub(super) const INCOMPLETE: u8 = 255;
+
+/// The content of `gate.json`, and the output of `--json`.
+#[derive(Serialize)]
+pub struct Report<'a> {
+    /// All runs.
+    #[serde(flatten)]
+    pub results: &'a Results,
+    /// Their summary.
+    pub summary: &'a Summary<'a>,
 }
 
-/// Numbers of runs. Each run is in `runs` and in one of the others.
+/// The results of a gate, grouped by campaign and by kind of failure.
+#[derive(Debug, Serialize)]
+pub struct Summary<'a> {
+    pub(super) exit_code: u8,
+    pub(super) campaigns: BTreeMap<&'a str, Counts>,
+    /// Keyed by signature.
+    pub(super) failures: BTreeMap<String, FailureKind<'a>>,
+    /// Known failures that no run had. Empty if shards are missing, because those may have seen them.
+    pub(super) not_seen: Vec<&'a str>,
+    missing_shards: Vec<u64>,
+    first_error: Option<String>,
+    #[serde(skip)]
+    interrupted: bool,
+}
+
+/// Run counts. `runs` is the sum of the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
     pub runs: u64,
@@ -50,11 +66,11 @@ pub struct FailureKind<'a> {
     pub status: Status,
     pub runs: u64,
     pub first_seed: u64,
-    /// What is wrong in the run with that seed.
+    /// The violation in the first run.
     pub reason: &'a str,
     pub finding: Option<&'a Finding>,
     pub reproduction: Option<&'a Reproduction>,
-    /// The directory of the run with that seed, if it was kept. The runs have it in the JSON, too.
+    /// The directory of the first run, if it was kept.
     #[serde(skip)]
     pub run_directory: Option<&'a Path>,
 }
@@ -72,11 +88,11 @@ impl Counts {
         *counter += 1;
     }
 
-    /// A run without a verdict makes the others incomplete, but does not hide a new failure.
-    fn case(&self, first_error: Option<&str>) -> Case {
+    /// Returns the test case for the campaign as a whole. A run without a verdict does not hide a new failure.
+    fn case(&self, first_error: Option<&str>, interrupted: bool) -> Case {
         let validity = if self.environment > 0 && self.new_failures == 0 {
             None
-        } else if self.environment + self.unknown > 0 || self.runs == 0 {
+        } else if self.environment + self.unknown > 0 || self.runs == 0 || interrupted {
             Some(Validity::Unknown)
         } else {
             Some(Validity::Valid)
@@ -101,7 +117,7 @@ impl Counts {
 }
 
 impl<'a> Summary<'a> {
-    /// Counts the results. `missing_shards` are those that should be in them, but are not.
+    /// Summarizes `results`. `missing_shards` are the shards that were expected but are absent.
     pub fn of(results: &'a Results, missing_shards: Vec<u64>) -> Summary<'a> {
         let mut campaigns: BTreeMap<&str, Counts> = BTreeMap::new();
         let mut failures: BTreeMap<String, FailureKind<'a>> = BTreeMap::new();
@@ -129,22 +145,35 @@ impl<'a> Summary<'a> {
                 }
                 counts.add(run, is_known);
                 if run.error.is_some() && first_error.is_none() {
-                    first_error = Some(format!("{name} seed {}: {}", run.seed, run.in_words()));
+                    first_error = Some(format!("{name} seed {}: {run}", run.seed));
                 }
             }
         }
         let is_whole = results.missing_shards().is_empty();
         let not_seen = results.findings.keys().filter(|known| is_whole && !failures.contains_key(*known));
         let not_seen = not_seen.map(String::as_str).collect();
-        let exit_code = exit_code(&campaigns, &missing_shards);
-        Summary { exit_code, campaigns, failures, not_seen, missing_shards, first_error }
+        let interrupted = results.interrupted;
+        let exit_code = exit_code(&campaigns, &missing_shards, interrupted);
+        Summary { exit_code, campaigns, failures, not_seen, missing_shards, first_error, interrupted }
     }
 
-    /// For people: missing shards, the verdict, a table of the campaigns, and the failures.
+    /// Returns the exit code: 0 no new failure, 1 a new failure, 2 unknown.
+    ///
+    /// # Errors
+    /// There is no new failure, but runs or shards have no result.
+    pub fn outcome(&self) -> anyhow::Result<u8> {
+        match (self.exit_code, &self.first_error) {
+            (INCOMPLETE, Some(error)) => bail!("some runs ended without a verdict. The first: {error}"),
+            (INCOMPLETE, None) => bail!("the results of some shards are missing"),
+            (code, _) => Ok(code),
+        }
+    }
+
+    /// Returns the summary for the terminal: missing shards, the verdict, a table of campaigns, and the failures.
     pub fn text(&self) -> String {
         let mut text = String::new();
         if !self.missing_shards.is_empty() {
-            let _ = writeln!(text, "missing shards: {}", in_a_row(&self.missing_shards));
+            let _ = writeln!(text, "missing shards: {}", comma_separated(&self.missing_shards));
         }
         let _ = writeln!(text, "{}\n\n{}", self.headline(), self.table());
         for (signature, kind) in &self.failures {
@@ -157,19 +186,18 @@ impl<'a> Summary<'a> {
         text
     }
 
-    /// For CI pipelines: a suite for each campaign, with a case for its runs and one for each kind of failure. `file` describes the gate, or
-    /// has its results.
+    /// Returns a suite per campaign for CI, with one case for its runs and one per kind of failure. `file` is the gate file or `gate.json`.
     pub fn suites(&self, file: &Path) -> Vec<Suite> {
         let of_campaign = |(name, counts): (&&str, &Counts)| {
-            let mut cases = vec![counts.case(self.first_error.as_deref())];
+            let mut cases = vec![counts.case(self.first_error.as_deref(), self.interrupted)];
             let own = self.failures.iter().filter(|(_, kind)| kind.campaign == *name);
             cases.extend(own.map(|(signature, kind)| kind.case(signature)));
             Suite::of_campaign(name, file, cases)
         };
         let mut suites: Vec<Suite> = self.campaigns.iter().map(of_campaign).collect();
-        // If they decide the exit code, the error of the command is a suite.
-        if self.exit_code != exit::ENVIRONMENT && !self.missing_shards.is_empty() {
-            suites.push(Suite::failed("missing shards", &in_a_row(&self.missing_shards)));
+        // If missing shards decide the exit code, the command's error already becomes a suite.
+        if self.exit_code != INCOMPLETE && !self.missing_shards.is_empty() {
+            suites.push(Suite::failed("missing shards", &comma_separated(&self.missing_shards)));
         }
         suites
     }
@@ -179,6 +207,9 @@ impl<'a> Summary<'a> {
         match self.exit_code {
             0 => format!("{}: no new failure", word(Validity::Valid)),
             1 => format!("{}: new kinds of failures: {new}", word(Validity::Invalid)),
+            2 if self.interrupted => {
+                format!("{}: no new failure, but the gate was interrupted", word(Validity::Unknown))
+            }
             2 => format!("{}: no new failure, but some results are unknown", word(Validity::Unknown)),
             _ if self.first_error.is_none() => "no verdict: the results are not complete".to_owned(),
             _ => "no verdict: the environment failed, so some results are missing".to_owned(),
@@ -203,17 +234,19 @@ impl<'a> Summary<'a> {
     }
 }
 
-/// A new failure counts more than a missing verdict: it is certain, whatever the others would be.
-fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64]) -> u8 {
+/// A new failure takes precedence over missing results, which could not change it.
+fn exit_code(campaigns: &BTreeMap<&str, Counts>, missing_shards: &[u64], interrupted: bool) -> u8 {
     let any = |has: fn(&Counts) -> bool| campaigns.values().any(has);
     if any(|counts| counts.new_failures > 0) {
-        exit::of(Validity::Invalid)
+        1
+    } else if interrupted {
+        2
     } else if any(|counts| counts.environment > 0) || !missing_shards.is_empty() {
-        exit::ENVIRONMENT
+        INCOMPLETE
     } else if any(|counts| counts.unknown > 0 || counts.runs == 0) {
-        exit::of(Validity::Unknown)
+        2
     } else {
-        exit::of(Validity::Valid)
+        0
     }
 }
 
@@ -233,7 +266,7 @@ impl FailureKind<'_> {
             let case = Case::new(self.violates, "", Some(Validity::Valid), &title, "");
             return Case { is_known_failure: true, ..case };
         }
-        // The evidence comes last, because long text is cut at its end.
+        // The evidence comes last, because long text is truncated.
         let evidence = format!("{title}\n{}{}", self.next_steps(), self.evidence());
         Case::new(self.violates, "", Some(Validity::Invalid), self.reason, &evidence)
     }
@@ -250,15 +283,15 @@ impl FailureKind<'_> {
         format!("{status}: {signature}, runs: {runs}, first seed: {first_seed}")
     }
 
-    /// What the first run shows of the failure; empty if that run is not on this machine.
+    /// Returns the first run's counterexample; empty if that run is not on this machine.
     fn evidence(&self) -> String {
         self.run_directory.and_then(|directory| evidence(directory, self.violates)).unwrap_or_default()
     }
 
-    /// How often the failure happened again, the report of the first run, and how to repeat it; without what is not known.
+    /// Returns the reproduction rate, the report and the command that repeats the failure, where known.
     fn next_steps(&self) -> String {
         let repeated = self.reproduction.map(|Reproduction { repetitions, failed, .. }| {
-            format!("  repetitions with this seed: {repetitions}, failed in the same way: {failed}\n")
+            format!("  reproduced in {failed} of {repetitions} repetitions with this seed\n")
         });
         let page = self.run_directory.map(|directory| from_here(directory.join("report/index.html")));
         let report = page.map(|page| format!("  report  {page}\n"));
@@ -268,7 +301,6 @@ impl FailureKind<'_> {
     }
 }
 
-/// `2, 3, 5`.
-fn in_a_row(numbers: &[u64]) -> String {
+fn comma_separated(numbers: &[u64]) -> String {
     numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }

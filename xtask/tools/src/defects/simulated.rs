@@ -1,4 +1,4 @@
-//! `labrys defects --testbed sim`: searches for each of the store's defects in the simulator, and runs the correct store with the same
+//! `cargo xtask defects --testbed sim`: searches for each of the store's defects in the simulator, and runs the correct store with the same
 //! campaigns. Several searches run at a time. Except for wall times, the output does not depend on their number.
 
 use std::collections::BTreeSet;
@@ -6,18 +6,16 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::anyhow;
+use labrys_campaign::files::write_file;
+use labrys_campaign::{in_parallel, size_json};
+use labrys_harness::config::invalid;
 use labrys_simulator::defects::{DefectFile, SearchBudget, SearchResult, search};
 use labrys_simulator::shrink::{Limits, Shrunk, shrink};
 use serde_json::{Value, json};
 
-use super::defects::{Arguments, conclude};
-use super::in_parallel::in_parallel;
-use super::shrink::size_as_json;
-use crate::exit::{Failure, Outcome};
-use crate::output::write_file;
+use super::{Arguments, conclude};
 
-/// A search for a defect from one seed on, or the correct store under its campaign.
+/// One search for a defect, or the same campaign against the correct store.
 #[derive(Clone, Copy)]
 struct Task {
     file: &'static DefectFile,
@@ -25,20 +23,22 @@ struct Task {
     is_defective: bool,
 }
 
-struct Done {
+struct Outcome {
     task: Task,
     searched: SearchResult,
     shrunk: Option<(Shrunk, Duration)>,
     wall: Duration,
 }
 
-pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Outcome {
+pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow::Result<u8> {
     let started = Instant::now();
     let tasks = tasks(files, arguments);
     if tasks.is_empty() {
-        return Err(Failure::usage(anyhow!(
-            "--only: none of these defects has a campaign in the simulator. `labrys defects --list` shows which have one"
-        )));
+        return Err(invalid(
+            "--only",
+            "none of these defects has a simulated campaign. See --list".to_owned(),
+        )
+        .into());
     }
     let jobs = arguments.jobs(tasks.len() as u64);
     let mut failed = Vec::new();
@@ -46,14 +46,14 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> Outcome {
         perform(task, arguments).map_err(|error| format!("{} {}: {error}", task.file.name(), task.number))
     });
     let done = done.into_iter().filter_map(|done| done.map_err(|error| failed.push(error)).ok());
-    let (defective, correct): (Vec<Done>, Vec<Done>) = done.partition(|done| done.task.is_defective);
+    let (defective, correct): (Vec<Outcome>, Vec<Outcome>) = done.partition(|done| done.task.is_defective);
     if let Some(directory) = &arguments.schedules {
         write_schedules(directory, &defective)?;
     }
-    let is_right = defective.iter().all(Done::is_found) && !correct.iter().any(Done::is_found);
+    let passed = defective.iter().all(Outcome::is_found) && !correct.iter().any(Outcome::is_found);
     let results = results(files, &defective, &correct, started.elapsed());
     let table = markdown(files, &defective, &correct);
-    conclude(arguments, "labrys defects --testbed sim", &table, &results, &failed, is_right)
+    conclude(arguments, "cargo xtask defects --testbed sim", &table, &results, &failed, passed)
 }
 
 fn tasks(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Task> {
@@ -61,7 +61,7 @@ fn tasks(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Task> {
     let simulated: Vec<_> = files.iter().filter(|file| file.not_simulated().is_none()).collect();
     for (position, file) in simulated.iter().enumerate() {
         tasks.extend(arguments.numbers().map(|number| Task { file, number, is_defective: true }));
-        // Several defects may have the same campaign: for the correct store it is one.
+        // The correct store runs once per distinct campaign.
         let is_first = !simulated[..position].iter().any(|other| other.is_simulated_like(file));
         if !arguments.no_correct_store && is_first {
             tasks.extend(arguments.numbers().map(|number| Task { file, number, is_defective: false }));
@@ -70,7 +70,7 @@ fn tasks(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Task> {
     tasks
 }
 
-fn perform(task: Task, arguments: &Arguments) -> anyhow::Result<Done> {
+fn perform(task: Task, arguments: &Arguments) -> anyhow::Result<Outcome> {
     let started = Instant::now();
     let runs = if task.is_defective { u64::MAX } else { arguments.correct_store_runs };
     let budget = SearchBudget { simulated: arguments.budget, runs };
@@ -90,7 +90,7 @@ fn perform(task: Task, arguments: &Arguments) -> anyhow::Result<Done> {
         }
         (None, false) => {}
     }
-    // One run of each defect is enough to see how small it gets.
+    // Shrinking one run per defect is enough.
     let is_first = task.is_defective && number == arguments.first_seed;
     let shrunk = match &searched.found {
         Some((config, found)) if is_first && !arguments.no_shrink => {
@@ -100,11 +100,11 @@ fn perform(task: Task, arguments: &Arguments) -> anyhow::Result<Done> {
         }
         _ => None,
     };
-    Ok(Done { task, searched, shrunk, wall })
+    Ok(Outcome { task, searched, shrunk, wall })
 }
 
-/// Writes the reduced runs, of which there is one for each defect that was found.
-fn write_schedules(directory: &Path, defective: &[Done]) -> anyhow::Result<()> {
+/// Writes the shrunk run of each defect that was found.
+fn write_schedules(directory: &Path, defective: &[Outcome]) -> anyhow::Result<()> {
     for done in defective {
         let Some((shrunk, _)) = &done.shrunk else { continue };
         write_file(&directory.join(format!("{}.toml", done.task.file.name())), shrunk.to_toml())?;
@@ -112,7 +112,7 @@ fn write_schedules(directory: &Path, defective: &[Done]) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl Done {
+impl Outcome {
     fn is_found(&self) -> bool {
         self.searched.found.is_some()
     }
@@ -123,7 +123,7 @@ impl Done {
 
     fn to_json(&self) -> Value {
         let shrunk = self.shrunk.as_ref().map(|(shrunk, wall)| {
-            let mut size = size_as_json(&shrunk.after);
+            let mut size = size_json(&shrunk.after);
             (size["runs"], size["wall_s"]) = (shrunk.runs.into(), wall.as_secs_f64().into());
             size
         });
@@ -131,7 +131,7 @@ impl Done {
             json!({ "seed": config.seed.0, "by": failure.of, "what": failure.what, "shrunk": shrunk })
         });
         json!({
-            // Its runs have seeds of their own.
+            // The seeds of the runs derive from this.
             "number": self.task.number,
             "runs": self.searched.runs,
             "simulated_s": self.simulated_s(),
@@ -141,15 +141,15 @@ impl Done {
     }
 }
 
-fn by_defect(defective: &[Done]) -> impl Iterator<Item = &[Done]> {
+fn by_defect(defective: &[Outcome]) -> impl Iterator<Item = &[Outcome]> {
     defective.chunk_by(|one, other| one.task.file.name() == other.task.file.name())
 }
 
-/// What `--json` prints.
-fn results(files: &[&DefectFile], defective: &[Done], correct: &[Done], wall: Duration) -> Value {
+/// Returns the output of `--json`.
+fn results(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome], wall: Duration) -> Value {
     let defects = by_defect(defective).map(|searches| {
         let name = searches[0].task.file.name();
-        json!({ "defect": name, "searches": searches.iter().map(Done::to_json).collect::<Vec<_>>() })
+        json!({ "defect": name, "searches": searches.iter().map(Outcome::to_json).collect::<Vec<_>>() })
     });
     let not_expressible =
         files.iter().filter_map(|file| Some(json!({ "defect": file.name(), "why": file.not_simulated()? })));
@@ -164,19 +164,19 @@ fn results(files: &[&DefectFile], defective: &[Done], correct: &[Done], wall: Du
         "not_expressible": not_expressible.collect::<Vec<_>>(),
         "correct_store": {
             "runs": correct.iter().map(|done| done.searched.runs).sum::<u64>(),
-            "simulated_s": correct.iter().map(Done::simulated_s).sum::<f64>(),
+            "simulated_s": correct.iter().map(Outcome::simulated_s).sum::<f64>(),
             "false_alarms": false_alarms.collect::<Vec<_>>(),
         },
         "found": defective.iter().filter(|done| done.is_found()).count(),
         "searches": defective.len(),
-        "found_by_every_seed": by_defect(defective).filter(|searches| searches.iter().all(Done::is_found)).count(),
+        "found_by_every_seed": by_defect(defective).filter(|searches| searches.iter().all(Outcome::is_found)).count(),
         "expressible": by_defect(defective).count(),
         "wall_s": wall.as_secs_f64(),
     })
 }
 
 /// The table of `docs/defects.md`.
-fn markdown(files: &[&DefectFile], defective: &[Done], correct: &[Done]) -> String {
+fn markdown(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome]) -> String {
     let mut text = String::from(
         "| defect | found | runs | simulated time until found | wall time | by | faults, nodes, operations when shrunk |\n\
          | --- | --- | --- | --- | --- | --- | --- |\n",
@@ -187,7 +187,7 @@ fn markdown(files: &[&DefectFile], defective: &[Done], correct: &[Done]) -> Stri
         "\n{} of {} searches found their defect; {} of {} defects were found by every one of their searches.",
         defective.iter().filter(|done| done.is_found()).count(),
         defective.len(),
-        by_defect(defective).filter(|searches| searches.iter().all(Done::is_found)).count(),
+        by_defect(defective).filter(|searches| searches.iter().all(Outcome::is_found)).count(),
         by_defect(defective).count()
     );
     if !correct.is_empty() {
@@ -195,7 +195,7 @@ fn markdown(files: &[&DefectFile], defective: &[Done], correct: &[Done]) -> Stri
             text,
             " The correct store under the same campaigns: {} runs, {:.0} simulated s, false alarms: {}.",
             correct.iter().map(|done| done.searched.runs).sum::<u64>(),
-            correct.iter().map(Done::simulated_s).sum::<f64>(),
+            correct.iter().map(Outcome::simulated_s).sum::<f64>(),
             correct.iter().filter(|done| done.is_found()).count()
         );
     }
@@ -212,9 +212,9 @@ fn markdown(files: &[&DefectFile], defective: &[Done], correct: &[Done]) -> Stri
     text
 }
 
-fn row(searches: &[Done]) -> String {
-    let found = |of: fn(&Done) -> String| {
-        let of_found = |done: &Done| if done.is_found() { of(done) } else { "–".to_owned() };
+fn row(searches: &[Outcome]) -> String {
+    let found = |of: fn(&Outcome) -> String| {
+        let of_found = |done: &Outcome| if done.is_found() { of(done) } else { "–".to_owned() };
         searches.iter().map(of_found).collect::<Vec<_>>().join("; ")
     };
     let by: BTreeSet<&str> =

@@ -1,4 +1,4 @@
-//! What a simulated run kept of its messages, as a diagram that can be drawn.
+//! Turns the message trace of a simulated run into a Lamport diagram.
 
 use std::path::Path;
 
@@ -10,20 +10,19 @@ use labrys_simulator::Simulated;
 use labrys_simulator::scenario::Interval;
 use labrys_simulator::trace::Trace;
 
-use crate::commands::child_run::first_violation;
-use crate::commands::many_seeds::simulate_within;
-use crate::output::write_file;
+use crate::files::write_file;
+use crate::{first_violation, simulate};
 
-/// So many messages before a violation are drawn,
+/// Number of messages drawn before a violation.
 const MESSAGES_BEFORE: usize = 80;
-/// and no more clients than these: the last ones that had something to do with the store.
-const MOST_CLIENTS: usize = 4;
-/// What happens for so long after a violation is drawn as well.
+/// Only the most recently active clients are drawn.
+const MAX_CLIENTS: usize = 4;
+/// How long the diagram continues after the violation.
 const AFTERMATH_NS: u64 = 5_000_000;
 
-/// Simulates a run that failed once more, keeps its messages, and draws the last ones before what was violated first into `file`.
+/// Simulates a failing run again with tracing, and draws the messages leading up to its first violation into `file`.
 pub fn draw_failure(config: &TestConfig, file: &Path) -> anyhow::Result<()> {
-    let simulated = simulate_within(config, half_of_the_memory_bytes(), true)?;
+    let simulated = simulate(config, half_of_the_memory_bytes(), true)?;
     write_file(file, before_violation(config, &simulated))
 }
 
@@ -40,7 +39,7 @@ fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
         history.events().iter().rev().filter(|event| event.time_ns + trace.history_begins_ns <= to_ns);
     let mut clients: Vec<usize> = Vec::new();
     for client in last_events.filter_map(|event| client_of(event, config.threads())) {
-        if !clients.contains(&client) && clients.len() < MOST_CLIENTS {
+        if !clients.contains(&client) && clients.len() < MAX_CLIENTS {
             clients.push(client);
         }
     }
@@ -56,16 +55,21 @@ fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
     svg(&diagram, Window { from_ns, to_ns, messages: MESSAGES_BEFORE })
 }
 
+/// The parts of a run that a diagram shows.
 pub struct Run<'a> {
+    /// Number of nodes.
     pub nodes: usize,
-    /// How many client threads there are,
+    /// Number of client threads.
     pub threads: usize,
-    /// and which of them are drawn, in ascending order.
+    /// The client threads to draw, in ascending order.
     pub clients: &'a [usize],
+    /// The recorded messages.
     pub trace: &'a Trace,
+    /// The clients' operations.
     pub history: &'a History,
 }
 
+/// Returns a diagram with a line for each client and node.
 pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
     let Run { nodes, clients, trace, .. } = *run;
     let line_of = |client: usize| clients.binary_search(&client).ok();
@@ -107,7 +111,7 @@ pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
     }
 }
 
-/// While what a node was in trouble.
+/// Returns the intervals in which nodes were faulty, for a diagram with `clients` client lines.
 pub fn spans(clients: usize, intervals: &[Interval]) -> Vec<Span> {
     let span = |interval: &Interval| Span {
         line: clients + interval.node,
@@ -118,13 +122,13 @@ pub fn spans(clients: usize, intervals: &[Interval]) -> Vec<Span> {
     intervals.iter().map(span).collect()
 }
 
-/// The thread of a client's event; a client's next process is on the same one.
+/// Returns the client thread of an event. A crashed process is replaced by one on the same thread.
 fn client_of(event: &Event, threads: usize) -> Option<usize> {
     let Process::Client(process) = event.process else { return None };
     usize::try_from(process).ok()?.checked_rem(threads)
 }
 
-/// Begin and end of each operation.
+/// Returns a mark for each invocation and completion.
 fn operations<'a>(run: &'a Run<'a>) -> impl Iterator<Item = Mark> + 'a {
     run.history.events().iter().filter_map(move |event| {
         let line = run.clients.binary_search(&client_of(event, run.threads)?).ok()?;

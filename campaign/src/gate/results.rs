@@ -1,4 +1,4 @@
-//! [`Results`]: what came of a gate, or of some of its shards. The file `gate.json` has it; `labrys merge` reads it.
+//! The results of a gate or of some of its shards, as stored in `gate.json`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,8 +9,11 @@ use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::findings::{Day, Findings};
-use crate::commands::child_run::RunResult;
+use super::summary::{Report, Summary};
+use crate::RunResult;
+use crate::files::write_file;
 
+/// Name of the results file.
 pub const FILE: &str = "gate.json";
 /// Largest number of shards in a file. Merging lists every missing shard, so this bounds its time and memory.
 const MAX_SHARDS: u64 = 100_000;
@@ -18,16 +21,21 @@ const MAX_SHARDS: u64 = 100_000;
 /// The runs of a gate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Results {
+    /// Version of this format.
     pub schema: u32,
-    /// The seed of the gate, from which the seeds of its runs derive.
+    /// The seed from which the seeds of all runs derive.
     pub seed: u64,
-    /// The day on which it ran. It decides which findings have expired.
+    /// The day of the gate, which decides whether a finding has expired.
     pub day: Day,
+    /// Total number of shards.
     pub shard_count: u64,
-    /// The shards with these results, from 1.
+    /// The shards included here, numbered from 1.
     pub shards: BTreeSet<u64>,
-    /// The runs of each campaign, in order of their seeds.
+    /// Whether a signal stopped the gate, or one of its shards, early.
+    pub interrupted: bool,
+    /// The runs of each campaign, ordered by seed.
     pub campaigns: BTreeMap<String, Vec<RunResult>>,
+    /// The known failures.
     pub findings: Findings,
     /// How to repeat each new failure, by signature.
     pub reproductions: BTreeMap<String, Reproduction>,
@@ -38,7 +46,7 @@ pub struct Results {
 pub struct Reproduction {
     pub file: PathBuf,
     pub repetitions: u64,
-    /// How many of them failed in the same way.
+    /// Number of repetitions with the same violation.
     pub failed: u64,
 }
 
@@ -46,21 +54,21 @@ pub struct Reproduction {
 #[serde(rename_all = "lowercase")]
 pub enum Status {
     New,
-    /// Its finding has expired, so that it counts as new.
+    /// Known, but expired. Counts as new.
     Expired,
     Known,
 }
 
-/// The part of the file that every version has.
+/// The part of the file that all versions share.
 #[derive(Deserialize)]
 struct Version {
     schema: u32,
 }
 
 impl Results {
-    pub const SCHEMA: u32 = 1;
+    pub(super) const SCHEMA: u32 = 1;
 
-    /// Reads the results in a directory. Their paths become absolute.
+    /// Reads `gate.json` from `directory`, and makes its paths absolute.
     pub fn read(directory: &Path) -> anyhow::Result<Results> {
         let path = directory.join(FILE);
         let in_file = || path.display().to_string();
@@ -89,8 +97,14 @@ impl Results {
         Ok(results)
     }
 
-    /// The results with paths relative to `directory`, so that it can be moved to another machine.
-    pub fn relative_to(&self, directory: &Path) -> Results {
+    /// Writes `gate.json` into `directory`, with relative paths so that the directory can be moved to another machine.
+    pub(super) fn write(&self, directory: &Path) -> anyhow::Result<()> {
+        let results = &self.relative_to(directory);
+        let summary = &Summary::of(results, Vec::new());
+        write_file(&directory.join(FILE), serde_json::to_vec_pretty(&Report { results, summary })?)
+    }
+
+    fn relative_to(&self, directory: &Path) -> Results {
         let mut results = self.clone();
         for path in results.paths() {
             if let Ok(below) = path.strip_prefix(directory) {
@@ -106,10 +120,10 @@ impl Results {
         of_runs.chain(self.reproductions.values_mut().map(|reproduction| &mut reproduction.file))
     }
 
-    /// Adds the results of other shards. Of a run that is in both, the worse result counts.
+    /// Adds the results of other shards. If a run is in both, the worse result counts.
     ///
     /// # Errors
-    /// They are not of the same gate.
+    /// The results belong to different gates.
     pub fn join(&mut self, other: Results) -> anyhow::Result<()> {
         let differing = [
             ("seed", self.seed != other.seed),
@@ -118,11 +132,10 @@ impl Results {
             ("findings", self.findings != other.findings),
         ];
         if let Some((what, _)) = differing.iter().find(|(_, differs)| *differs) {
-            bail!(
-                "the {what} of this gate and of the one before differ. Run all shards with the same files and --seed"
-            );
+            bail!("the shards differ in their {what}. Run all shards with the same files and --seed");
         }
         self.day = self.day.max(other.day);
+        self.interrupted |= other.interrupted;
         self.shards.extend(other.shards);
         for (name, runs) in other.campaigns {
             let all = self.campaigns.entry(name).or_default();
@@ -136,7 +149,7 @@ impl Results {
         Ok(())
     }
 
-    pub fn status(&self, signature: &str) -> Status {
+    pub(super) fn status(&self, signature: &str) -> Status {
         match self.findings.get(signature) {
             None => Status::New,
             Some(finding) if finding.expires < self.day => Status::Expired,
@@ -144,6 +157,7 @@ impl Results {
         }
     }
 
+    /// Returns the numbers of the shards that are not included.
     pub fn missing_shards(&self) -> Vec<u64> {
         (1..=self.shard_count).filter(|shard| !self.shards.contains(shard)).collect()
     }

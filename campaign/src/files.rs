@@ -1,0 +1,20 @@
+//! File helpers.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Context;
+
+/// Writes a file, creating its directory if necessary. A symbolic link at `file` is replaced, not followed. Errors name the file.
+pub fn write_file(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
+    let directory = file.parent().unwrap_or(Path::new(""));
+    fs::create_dir_all(directory)
+        .and_then(|()| labrys_sanitize::fs::write(file, content))
+        .with_context(|| file.display().to_string())
+}
+
+/// Returns `path` relative to the working directory, if it is below it.
+pub fn from_here(path: impl AsRef<Path>) -> String {
+    let (here, path) = (std::env::current_dir().unwrap_or_default(), path.as_ref());
+    path.strip_prefix(here).unwrap_or(path).display().to_string()
+}

@@ -1,0 +1,25 @@
+//! Runs a test many times.
+//!
+//! A *campaign* is a set of test options; together with a seed, it determines one run. [`Runner::run_series`] runs a campaign with many
+//! [`Seeds`], on any testbed. Everything else is built on it: `labrys test --test-count`, `labrys sim`, `labrys system bugs`, and the
+//! [`gate`], which adds several campaigns and known findings.
+//!
+//! This crate prints nothing itself: see [`Runner::log`].
+
+mod child;
+pub mod diagram;
+pub mod files;
+pub mod gate;
+mod parallel;
+mod result;
+mod runner;
+mod series;
+mod shard;
+
+pub use parallel::{in_parallel, job_count};
+pub use result::{
+    RunResult, SimulationStats, checker_of, detection_times, first_violation, size_json, violations,
+};
+pub use runner::{Runner, configure, simulate};
+pub use series::{Seeds, Series};
+pub use shard::Shard;

@@ -1,0 +1,172 @@
+//! Which seeds to run, how many at a time, and when to stop.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::{ConfigError, invalid};
+use labrys_harness::interrupt;
+
+use crate::{RunResult, Shard, in_parallel};
+
+/// Runs record their seed as a TOML integer.
+const MAX_SEED: u64 = i64::MAX as u64;
+
+/// After this many consecutive runs without a verdict, the environment is considered broken.
+pub(crate) const MAX_CONSECUTIVE_ERRORS: u64 = 3;
+
+/// The seeds of a series: an arithmetic progression.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Seeds {
+    next: u64,
+    step: u64,
+    remaining: u64,
+}
+
+impl Seeds {
+    /// Returns the part of `first`, `first + 1`, … that belongs to `shard`. `count` is the total over all shards; `None` means unlimited.
+    ///
+    /// # Errors
+    /// The shard would be empty, or a seed would be too large.
+    pub fn consecutive(first: u64, count: Option<u64>, shard: Shard) -> Result<Seeds, ConfigError> {
+        let available = (MAX_SEED + 1).saturating_sub(first);
+        let count = count.unwrap_or(available.max(1));
+        if count > available {
+            let problem = format!(
+                "{count} seeds starting at {first} exceed the largest seed, {MAX_SEED}. Use a smaller --seed"
+            );
+            return Err(invalid("--test-count", problem));
+        }
+        Ok(Seeds { remaining: shard.share_of(count)?, next: first + shard.number - 1, step: shard.count })
+    }
+
+    /// Returns the same seed `count` times.
+    pub fn repeated(seed: u64, count: u64) -> Seeds {
+        Seeds { next: seed, step: 0, remaining: count }
+    }
+
+    /// Returns the number of seeds left.
+    pub fn remaining(&self) -> u64 {
+        self.remaining
+    }
+
+    /// Removes and returns the next `count` seeds, or as many as are left.
+    pub fn take_next(&mut self, count: u64) -> Seeds {
+        let taken = Seeds { remaining: count.min(self.remaining), ..*self };
+        self.next += taken.remaining * self.step;
+        self.remaining -= taken.remaining;
+        taken
+    }
+}
+
+impl Iterator for Seeds {
+    type Item = u64;
+
+    fn next(&mut self) -> Option<u64> {
+        (self.remaining > 0).then(|| self.take_next(1).next)
+    }
+}
+
+/// A series of runs of one campaign.
+#[derive(Clone, Debug)]
+pub struct Series {
+    /// The seeds, in the order in which their runs start.
+    pub seeds: Seeds,
+    /// No run starts after this time. Runs in progress finish.
+    pub budget: Option<Duration>,
+    /// Number of concurrent runs. `None`: one per core in the simulator, otherwise 1.
+    pub jobs: Option<u64>,
+    /// Whether to continue after a violation or a run without a verdict. An unknown verdict never stops a series.
+    pub keep_going: bool,
+}
+
+impl Series {
+    /// Returns a series that runs all of `seeds`, whatever their verdicts.
+    pub fn of(seeds: Seeds) -> Series {
+        Series { seeds, budget: None, jobs: None, keep_going: true }
+    }
+
+    /// Calls `run` for each seed on `jobs` threads, and returns the results in seed order.
+    pub(crate) fn execute(&self, jobs: u64, run: impl Fn(u64) -> RunResult + Sync) -> Vec<RunResult> {
+        let started = Instant::now();
+        let (stopped, errors) = (AtomicBool::new(false), AtomicU64::new(0));
+        let may_start = |_: &u64| {
+            let in_budget = self.budget.is_none_or(|budget| started.elapsed() < budget);
+            in_budget && !stopped.load(Ordering::Relaxed) && interrupt::received().is_none()
+        };
+        in_parallel(self.seeds.clone().take_while(may_start), jobs, |seed| {
+            let result = run(seed);
+            if result.error.is_none() {
+                errors.store(0, Ordering::Relaxed);
+            } else if errors.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_CONSECUTIVE_ERRORS {
+                stopped.store(true, Ordering::Relaxed);
+            }
+            stopped.fetch_or(self.stops_at(&result), Ordering::Relaxed);
+            result
+        })
+    }
+
+    /// Drops the results after the one that stopped the series. How many of those had started depends on the number of jobs.
+    pub(crate) fn truncate(&self, results: &mut Vec<RunResult>) {
+        if let Some(last) = results.iter().position(|result| self.stops_at(result)) {
+            results.truncate(last + 1);
+        }
+    }
+
+    fn stops_at(&self, result: &RunResult) -> bool {
+        result.is_usage_error || !self.keep_going && (result.is(Validity::Invalid) || result.error.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs seeds 1 to 9 on one thread, and returns those that ran. Seeds in `errors` have no verdict.
+    fn seeds_run(series: impl Fn(Series) -> Series, invalid: u64, errors: &[u64]) -> Vec<u64> {
+        let series = series(Series::of(Seeds::consecutive(1, Some(9), Shard::default()).unwrap()));
+        let results = series.execute(1, |seed| match seed {
+            _ if errors.contains(&seed) => RunResult::failed(seed, &anyhow::anyhow!("stuck")),
+            _ if seed == invalid => {
+                RunResult { seed, validity: Some(Validity::Invalid), ..RunResult::default() }
+            }
+            _ => RunResult { seed, validity: Some(Validity::Unknown), ..RunResult::default() },
+        });
+        results.iter().map(|result| result.seed).collect()
+    }
+
+    #[test]
+    fn a_series_stops_at_a_violation_or_an_error_unless_it_keeps_going() {
+        let stopping = |series| Series { keep_going: false, ..series };
+        assert_eq!(seeds_run(stopping, 2, &[]), [1, 2]);
+        assert_eq!(seeds_run(stopping, 0, &[3]), [1, 2, 3]);
+        assert_eq!(seeds_run(|series| series, 2, &[3, 4, 6]).len(), 9);
+    }
+
+    #[test]
+    fn three_consecutive_errors_stop_any_series() {
+        assert_eq!(seeds_run(|series| series, 0, &[2, 3, 4]), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn no_run_starts_after_the_budget() {
+        assert_eq!(seeds_run(|series| Series { budget: Some(Duration::ZERO), ..series }, 0, &[]), [0; 0]);
+    }
+
+    #[test]
+    fn each_seed_is_in_exactly_one_shard() {
+        for (runs, count) in [(10, 3), (3, 3), (7, 1), (5, 4)] {
+            let of_shard = |number| Seeds::consecutive(100, Some(runs), Shard { number, count }).unwrap();
+            let mut all: Vec<u64> = (1..=count).flat_map(of_shard).collect();
+            all.sort_unstable();
+            assert_eq!(all, (100..100 + runs).collect::<Vec<_>>(), "{runs} runs in {count} shards");
+        }
+    }
+
+    #[test]
+    fn seeds_never_exceed_the_largest_one() {
+        let from = |first, count| Seeds::consecutive(first, count, Shard::default()).map(Vec::from_iter).ok();
+        assert_eq!(from(MAX_SEED - 1, None), Some(vec![MAX_SEED - 1, MAX_SEED]));
+        assert_eq!((from(MAX_SEED, Some(2)), from(u64::MAX, None)), (None, None));
+    }
+}

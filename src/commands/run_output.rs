@@ -1,0 +1,162 @@
+//! What `labrys test` and `labrys sim` print and write about a single run.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use anyhow::Context;
+use labrys_campaign::files::from_here;
+use labrys_campaign::first_violation;
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_harness::config::{NETNS, TestConfig, TestOptions};
+use labrys_harness::doctor::missing_families;
+use labrys_harness::faults::planned;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::swarm;
+use labrys_harness::system::System;
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_nemesis::{Fault, Scheduled};
+use labrys_reports::ci::Suite;
+use labrys_reports::{Inputs, RunDescription, report, summary};
+use labrys_systems::reference_store;
+use serde_json::json;
+
+use super::describe_run;
+use crate::exit::{self, Failure, Outcome};
+use crate::output::print_json;
+use crate::pipeline::Pipeline;
+
+/// `docs/results.md` shows what this many runs find.
+const RECOMMENDED_RUNS: usize = 10;
+
+/// Creates the run directory and prints its path.
+pub fn create_directory(config: &TestConfig) -> Result<RunDirectory, Failure> {
+    let directory = RunDirectory::create(&config.out, &config.name, SystemTime::now(), config.seed)?;
+    directory.write_config(config)?;
+    eprintln!("seed {}  {}", config.seed, directory.path().display());
+    Ok(directory)
+}
+
+pub fn print_defects(config: &TestConfig) {
+    if !config.defect.is_empty() {
+        eprintln!("defects enabled: {}", config.defect.join(", "));
+    }
+}
+
+/// Prints the options that the seed has chosen.
+pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &System) {
+    if let Some(given) = given_to_swarm(options, system) {
+        eprintln!("randomized from seed {}: {}", config.seed, swarm::in_words(&given, config));
+    }
+}
+
+/// Prints the fault families that randomized runs leave out because this machine lacks their prerequisites.
+pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: &System) {
+    let are_randomized = |given: TestOptions| given.nemesis.is_none() && given.faults.is_none();
+    if config.testbed == NETNS && given_to_swarm(options, system).is_some_and(are_randomized) {
+        for family in missing_families(NETNS) {
+            eprintln!("{family} faults are not available on this machine: see `labrys doctor`");
+        }
+    }
+}
+
+/// After valid runs, prints what their seeds did not cover, and how to test more.
+pub fn print_coverage(options: &TestOptions, runs: &[TestConfig], system: &System) {
+    let Some(given) = given_to_swarm(options, system) else { return };
+    let not_covered = swarm::not_drawn(&given, runs, &system.description);
+    if !not_covered.is_empty() {
+        println!("not covered: {}", not_covered.join("; "));
+    }
+    if runs.len() < RECOMMENDED_RUNS {
+        println!(
+            "next    add --test-count {RECOMMENDED_RUNS}: each seed tests different faults, clients and options"
+        );
+    }
+}
+
+/// Returns the options that the user or the system has set, if the others are randomized.
+fn given_to_swarm(options: &TestOptions, system: &System) -> Option<TestOptions> {
+    (options.swarm == Some(true)).then(|| options.clone().or(system.description.defaults.clone()))
+}
+
+/// A finished run, loaded from its directory.
+pub struct RecordedRun<'a> {
+    config: &'a TestConfig,
+    directory: &'a RunDirectory,
+    description: RunDescription,
+    history: History,
+    verdict: Verdict,
+}
+
+impl<'a> RecordedRun<'a> {
+    pub fn read(config: &'a TestConfig, directory: &'a RunDirectory) -> anyhow::Result<RecordedRun<'a>> {
+        let history = read_history(directory.history(), ReadOptions::default())?.history;
+        let (description, verdict) = (describe_run(config, directory), directory.read_verdict()?);
+        Ok(RecordedRun { config, directory, description, history, verdict })
+    }
+
+    /// Writes the HTML report, prints the summary, and returns the verdict's exit code.
+    pub fn report(&self, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
+        let page = report::write(&self.directory.report(), &self.inputs()).context("writing the report")?;
+        print!("{}", summary::text(&self.inputs(), Some(Path::new(&from_here(&page))), exit::colour()));
+        pipeline.add(self.suite());
+        if json {
+            self.print_json()?;
+        }
+        Ok(exit::of(self.verdict.validity))
+    }
+
+    /// Returns the results for CI.
+    pub fn suite(&self) -> Suite {
+        Suite::of(&self.inputs(), &self.directory.history(), Some(&self.page()))
+    }
+
+    /// After a violation, suggests shrinking the run if the simulator can replay it, and repeating it otherwise.
+    pub fn print_next_step(&self) {
+        let config = self.config;
+        let is_shrunk = config.is_simulated() && config.simulation.violates.is_some();
+        if self.verdict.validity != Validity::Invalid || is_shrunk {
+            return;
+        }
+        match can_be_simulated(config) {
+            true => println!("next    labrys shrink {}", from_here(self.directory.path())),
+            false => println!("next    labrys test {} --repeat 5", from_here(self.directory.config())),
+        }
+    }
+
+    fn inputs(&self) -> Inputs<'_> {
+        Inputs { history: &self.history, verdict: &self.verdict, run: &self.description }
+    }
+
+    fn page(&self) -> PathBuf {
+        self.directory.report().join("index.html")
+    }
+
+    fn print_json(&self) -> Result<(), Failure> {
+        let verdict = &self.verdict;
+        let detected = first_violation(&self.history, verdict, self.config.consistency_level());
+        let mut deciding = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
+        let reason =
+            deciding.find(|check| !check.reason.is_empty()).map_or("", |check| check.reason.as_str());
+        print_json(&json!({
+            "schema": 1,
+            "validity": verdict.validity,
+            "reason": reason,
+            "seed": self.config.seed.0,
+            "run_directory": self.directory.path().display().to_string(),
+            "report": self.page().display().to_string(),
+            "detected_after_s": detected.as_ref().map(|(time_ns, _)| *time_ns as f64 / 1e9),
+            "detected_by": detected.map(|(_, checker)| checker),
+        }))
+    }
+}
+
+fn can_be_simulated(config: &TestConfig) -> bool {
+    let is_simulated = |scheduled: &Scheduled| match &scheduled.fault {
+        Fault::Disk { fault, .. } => !fault.needs_real_nodes(),
+        fault => !fault.family().needs_real_nodes(),
+    };
+    let has_default_names = (1..).zip(config.node_names()).all(|(number, name)| name == format!("n{number}"));
+    config.system == reference_store::NAME
+        && has_default_names
+        && planned(config).is_ok_and(|schedule| schedule.faults.iter().all(is_simulated))
+}

@@ -1,0 +1,279 @@
+//! Many runs of `labrys test` or `labrys sim`: their options, progress and summary.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::anyhow;
+use labrys_campaign::{RunResult, Runner, Seeds, Series, Shard, configure};
+use labrys_checker::verdict::Validity;
+use labrys_harness::config::{SIMULATOR, TestConfig, TestOptions};
+use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::swarm;
+use labrys_reports::ci::Suite;
+use labrys_seed::Seed;
+use serde_json::{Value, json};
+
+use super::run_output::{self, RecordedRun};
+use super::test::random_seed;
+use super::{at_least_one, runner, sim};
+use crate::exit::{self, Failure, Outcome};
+use crate::output::print_json;
+use crate::pipeline::{Pipeline, after_writing};
+use crate::progress;
+
+/// The options that every command with many runs has.
+#[derive(clap::Args)]
+pub struct Limits {
+    /// Number of runs, with consecutive seeds
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
+    pub test_count: Option<u64>,
+    /// Start runs until this time is spent, e.g. 10m. Runs in progress finish
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    pub budget: Option<Duration>,
+    /// Number of concurrent runs [default: 1; in the simulator, one per core]
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
+    pub jobs: Option<u64>,
+    /// Run only a part of the seeds, e.g. 3/10 on the third of ten machines
+    #[arg(long, value_name = "K/N")]
+    pub shard: Option<Shard>,
+}
+
+#[derive(clap::Args)]
+pub struct SeriesArguments {
+    #[command(flatten)]
+    limits: Limits,
+    /// Run one seed N times and count the failures. Real nodes behave differently each time
+    #[arg(long, value_name = "N", conflicts_with_all = ["test_count", "shard"], value_parser = at_least_one)]
+    repeat: Option<u64>,
+    /// Do not stop at the first invalid run
+    #[arg(long)]
+    keep_going: bool,
+}
+
+impl SeriesArguments {
+    /// Returns the requested series, or `None` for a single run.
+    pub fn series(&self, options: &TestOptions) -> anyhow::Result<Option<Series>> {
+        let Limits { test_count, budget, jobs, shard } = self.limits;
+        if test_count.is_none() && budget.is_none() && self.repeat.is_none() {
+            let unused =
+                [("--jobs", jobs.is_some()), ("--shard", shard.is_some()), ("--keep-going", self.keep_going)];
+            return match unused.iter().find(|(_, is_given)| *is_given) {
+                Some((option, _)) => {
+                    Err(anyhow!("{option} needs several runs. Add --test-count or --budget"))
+                }
+                None => Ok(None),
+            };
+        }
+        let has_machines = options.hosts.as_ref().is_some_and(|hosts| !hosts.machines.is_empty());
+        anyhow::ensure!(
+            !has_machines || jobs <= Some(1),
+            "--jobs: the machines can host only one run at a time"
+        );
+        let first = options.seed.unwrap_or_else(|| match shard.is_some() || is_simulated(options) {
+            // All shards must start from the same seed.
+            true => Seed(1),
+            false => align(random_seed(), test_count.unwrap_or(if budget.is_some() { u64::MAX } else { 1 })),
+        });
+        let seeds = match self.repeat {
+            Some(count) => Seeds::repeated(first.0, count),
+            None => Seeds::consecutive(first.0, test_count, shard.unwrap_or_default())?,
+        };
+        Ok(Some(Series { seeds, budget, jobs, keep_going: self.keep_going || self.repeat.is_some() }))
+    }
+}
+
+fn is_simulated(options: &TestOptions) -> bool {
+    options.testbed.as_deref() == Some(SIMULATOR)
+}
+
+/// Moves the first of `count` seeds to the start of a block, whose seeds differ as much as possible. Shorter series stay unaligned, because
+/// some workloads occur only at certain positions in a block.
+fn align(first: Seed, count: u64) -> Seed {
+    if count < swarm::SEEDS_IN_A_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_IN_A_BLOCK) }
+}
+
+/// Runs a series, and prints a summary followed by the details of its worst run.
+pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
+    let first_seed = series.seeds.clone().next().unwrap_or_default();
+    let (first, system) = configure(options, Seed(first_seed)).map_err(Failure::usage)?;
+    run_output::print_defects(&first);
+    run_output::print_missing_faults(options, &first, &system);
+    let started = Instant::now();
+    let runs = execute(options, series, &Runner { checksums: json, ..runner()? });
+    let elapsed = started.elapsed();
+    let validity = validity_of(&runs);
+    println!("\n{}", summary_line(&runs, elapsed));
+    // The first invalid run, or else the first unknown one.
+    let worst =
+        runs.iter().rev().filter(|run| run.validity > Some(Validity::Valid)).max_by_key(|run| run.validity);
+    // Showing a simulated run means repeating it, which a signal would cut short.
+    let worst = worst.filter(|run| run.run_directory.is_some() || interrupt::received().is_none());
+    let (directory, written) = match worst.map(|run| show(run, options, pipeline)).transpose() {
+        Ok(directory) => (directory, Ok(())),
+        Err(failure) => (None, Err(failure.error)),
+    };
+    let others = runs.iter().filter(|run| !worst.is_some_and(|worst| std::ptr::eq(worst, *run)));
+    let written = written.and(add_suites(others, &first, directory.as_ref(), pipeline));
+    if validity == Validity::Valid && !first.is_simulated() {
+        let configs = runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0));
+        run_output::print_coverage(options, &configs.collect::<Vec<_>>(), &system);
+    }
+    if json {
+        print_json(&to_json(&runs, first_seed, elapsed, directory.as_ref()))?;
+    }
+    let failed = runs.iter().find_map(|run| Some((run, run.error.as_ref()?)));
+    let outcome = match failed.filter(|_| validity != Validity::Invalid && interrupt::received().is_none()) {
+        Some((run, error)) if run.is_usage_error => {
+            Err(Failure::usage(anyhow!("seed {}: {error}", run.seed)))
+        }
+        Some((run, error)) => Err(Failure::environment(anyhow!("seed {}: {error}", run.seed))),
+        None => Ok(exit::of(validity)),
+    };
+    after_writing(written, outcome)
+}
+
+/// Shows a progress bar, and prints a line for each real run and for each simulated run that is not valid.
+fn execute(options: &TestOptions, series: &Series, runner: &Runner) -> Vec<RunResult> {
+    let total = series.budget.is_none().then(|| series.seeds.remaining());
+    let bar = progress::counter(total, "runs");
+    let failed = AtomicU64::new(0);
+    let runs = runner.run_series(options, series, |run| {
+        let is_valid = run.is(Validity::Valid);
+        if !is_valid {
+            bar.set_message(format!("{} failed", failed.fetch_add(1, Ordering::Relaxed) + 1));
+        }
+        if !is_valid || !is_simulated(options) {
+            bar.suspend(|| println!("seed {}: {run}", run.seed));
+        }
+        bar.inc(1);
+    });
+    bar.finish_and_clear();
+    runs
+}
+
+/// A series is valid only if it had a run, was not interrupted, and all its runs were valid.
+fn validity_of(runs: &[RunResult]) -> Validity {
+    let worst =
+        runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max().unwrap_or(Validity::Unknown);
+    if interrupt::received().is_some() { worst.max(Validity::Unknown) } else { worst }
+}
+
+/// For example: `20 runs in 3.1 s, seeds 1 to 20: 19 valid, 1 invalid`.
+fn summary_line(runs: &[RunResult], elapsed: Duration) -> String {
+    let interrupted = interrupt::received().map(|signal| format!(" ({signal})")).unwrap_or_default();
+    let (Some(first), Some(last)) = (runs.first(), runs.last()) else {
+        return format!("No run started{interrupted}");
+    };
+    let seeds = match first.seed == last.seed {
+        true => format!("seed {}", first.seed),
+        false => format!("seeds {} to {}", first.seed, last.seed),
+    };
+    let simulated = match simulated_s(runs) {
+        0.0 => String::new(),
+        seconds => format!(" ({seconds:.0} s simulated)"),
+    };
+    let kinds = [
+        (Some(Validity::Valid), "valid"),
+        (Some(Validity::Invalid), "invalid"),
+        (Some(Validity::Unknown), "unknown"),
+        (None, "without a verdict"),
+    ];
+    let counts = kinds.iter().filter_map(|(validity, word)| {
+        let count = runs.iter().filter(|run| run.validity == *validity).count();
+        (count > 0).then(|| format!("{count} {word}"))
+    });
+    let (counts, plural) = (counts.collect::<Vec<_>>().join(", "), if runs.len() == 1 { "" } else { "s" });
+    format!(
+        "{} run{plural} in {:.1} s{simulated}, {seeds}: {counts}{interrupted}",
+        runs.len(),
+        elapsed.as_secs_f64()
+    )
+}
+
+fn simulated_s(runs: &[RunResult]) -> f64 {
+    runs.iter().map(|run| run.simulation.simulated).sum::<Duration>().as_secs_f64()
+}
+
+/// Prints the details of one run, and stores the options of the whole series in its directory.
+fn show(
+    run: &RunResult,
+    options: &TestOptions,
+    pipeline: &mut Pipeline<'_>,
+) -> Result<RunDirectory, Failure> {
+    let (config, system) = configure(options, Seed(run.seed)).map_err(Failure::usage)?;
+    println!("");
+    run_output::print_randomized(options, &config, &system);
+    let directory = match &run.run_directory {
+        Some(path) => RunDirectory::open(path)?,
+        // The runs of a simulated series write no files, so this one is repeated.
+        None => sim::record(&config)?,
+    };
+    let recorded = RecordedRun::read(&config, &directory)?;
+    recorded.report(false, pipeline)?;
+    recorded.print_next_step();
+    directory.write_campaign(options)?;
+    Ok(directory)
+}
+
+/// Adds a suite for each run with a directory, and one for all others. `shown` has the file that repeats those.
+fn add_suites<'a>(
+    runs: impl Iterator<Item = &'a RunResult>,
+    first: &TestConfig,
+    shown: Option<&RunDirectory>,
+    pipeline: &mut Pipeline<'_>,
+) -> anyhow::Result<()> {
+    if !pipeline.is_wanted() {
+        return Ok(());
+    }
+    let (mut valid, mut failed) = (0, Vec::new());
+    for run in runs {
+        match (&run.run_directory, run.validity) {
+            (Some(path), _) => {
+                let directory = RunDirectory::open(path)?;
+                pipeline.add(RecordedRun::read(&directory.read_config()?, &directory)?.suite());
+            }
+            (None, Some(Validity::Valid)) => valid += 1,
+            (None, Some(validity)) => failed.push((run.seed, validity, run.reason.as_str())),
+            (None, None) => {}
+        }
+    }
+    pipeline.add(Suite::of_seeds(&first.name, shown.map(RunDirectory::campaign).as_deref(), valid, &failed));
+    if let Some(interrupted) = interrupt::received() {
+        pipeline.add(Suite::failed(&first.name, &interrupted.to_string()));
+    }
+    Ok(())
+}
+
+fn to_json(runs: &[RunResult], first_seed: u64, elapsed: Duration, shown: Option<&RunDirectory>) -> Value {
+    let failures = runs.iter().filter(|run| run.validity > Some(Validity::Valid));
+    let errors = runs.iter().filter_map(|run| Some(format!("seed {}: {}", run.seed, run.error.as_ref()?)));
+    let mut json = json!({
+        "schema": 1,
+        "validity": validity_of(runs),
+        "first_seed": first_seed,
+        "runs": runs.len(),
+        "wall_s": elapsed.as_secs_f64(),
+        "failures": failures.collect::<Vec<_>>(),
+        "errors": errors.collect::<Vec<_>>(),
+        "run_directory": shown.map(|directory| directory.path().display().to_string()),
+    });
+    if simulated_s(runs) > 0.0 {
+        let checksums = runs.iter().map(|run| run.simulation.history_crc32c.to_le_bytes());
+        json["simulated_s"] = simulated_s(runs).into();
+        json["events"] = runs.iter().map(|run| run.simulation.events).sum::<u64>().into();
+        // In seed order, so it is the same on every machine and for any number of jobs.
+        json["histories_crc32c"] = checksums.fold(0, |all, one| crc32c::crc32c_append(all, &one)).into();
+    }
+    json
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_series_of_ten_or_more_are_aligned_to_a_block() {
+        assert_eq!([1, 9, 10, 25].map(|count| align(Seed(137), count).0), [137, 137, 130, 130]);
+    }
+}

@@ -1,0 +1,152 @@
+//! The layout of `--help`: command groups, option headings, and the options that `-h` shows.
+
+use std::fmt::Write as _;
+
+use clap::{Arg, Command};
+use labrys_harness::config::{TestConfig, WORKLOADS};
+use labrys_harness::swarm;
+use labrys_nemesis::FaultKind;
+
+const COMMAND_GROUPS: &[(&str, &[&str])] = &[
+    ("Test a system under faults", &["test", "system", "sim", "shrink", "scenario"]),
+    ("Check a recorded history", &["check", "convert", "report"]),
+    ("Gate CI", &["gate"]),
+    ("Set up and clean up", &["doctor", "heal", "completions", "man"]),
+];
+
+/// The options of `test`, `sim` and `shrink`, by heading. Each command has a subset.
+const HEADINGS: &[(&str, &str)] = &[
+    ("Test", "system nodes workload nemesis time-limit seed option defect bug control swarm"),
+    ("Clients", "concurrency rate key-count ops-per-key unique-values operation-timeout"),
+    ("Faults", "faults nemesis-interval failover-time require-effect inbound-cut"),
+    (
+        "Checks",
+        "fail-fast consistency checks check-time-limit recovery-timeout max-outage max-outage-percent max-recovery min-success-percent",
+    ),
+    ("Machines", "testbed hosts attach"),
+    ("Many runs", "test-count budget repeat jobs shard keep-going"),
+    ("Output", "out name secret json junit sarif markdown"),
+];
+
+/// Options that the simulator has no use for.
+const REAL_NODES_ONLY: &str = "system testbed hosts fail-fast repeat";
+
+/// Lays out the help of all commands.
+pub fn apply(command: Command) -> Command {
+    let mut groups = String::new();
+    let header = *command.get_styles().get_header();
+    for (title, names) in COMMAND_GROUPS {
+        let _ = writeln!(groups, "{header}{title}:{header:#}");
+        for listed in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let _ =
+                writeln!(groups, "  {:<12} {}", listed.get_name(), listed.get_about().unwrap_or_default());
+        }
+        groups.push('\n');
+    }
+    command
+        .help_template(format!(
+            "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{}{{after-help}}",
+            groups.trim_end()
+        ))
+        .mut_subcommand("test", |test| {
+            let common = "system nodes workload nemesis time-limit seed option fail-fast test-count out";
+            with_catalog(with_options(test, common, ""))
+        })
+        .mut_subcommand("sim", |sim| {
+            let common = "nodes workload nemesis time-limit seed option defect test-count keep-going out";
+            with_catalog(with_options(sim, common, REAL_NODES_ONLY))
+        })
+        .mut_subcommand("shrink", |shrink| {
+            with_options(shrink, "property runs file seed defect json", &format!("{REAL_NODES_ONLY} out"))
+        })
+}
+
+/// Sorts the options under [`HEADINGS`] and adds their defaults. `-h` shows only `common`; `hidden` options never show.
+fn with_options(mut command: Command, common: &str, hidden: &str) -> Command {
+    let options =
+        HEADINGS.iter().flat_map(|(heading, names)| names.split(' ').map(move |name| (*heading, name)));
+    for (order, (heading, name)) in options.enumerate() {
+        let id =
+            command.get_arguments().find(|arg| arg.get_long() == Some(name)).map(|arg| arg.get_id().clone());
+        if let Some(id) = id {
+            // `mut_arg` moves the option to the end, which also puts the headings in order.
+            command = command.mut_arg(id, |arg| arg.help_heading(heading).display_order(order));
+        }
+    }
+    let defaults: toml::Table = TestConfig::defaults().to_toml().parse().unwrap_or_default();
+    command.mut_args(|arg| {
+        let Some(name) = arg.get_long().map(str::to_owned) else { return arg };
+        let is_in = |names: &str| names.split(' ').any(|listed| listed == name);
+        let is_hidden = arg.is_hide_set() || is_in(hidden);
+        let default = defaults.get(&name).filter(|_| name != "seed");
+        with_default(arg.hide(is_hidden).hide_short_help(!is_in(common)), &name, default)
+    })
+}
+
+fn with_default(arg: Arg, name: &str, default: Option<&toml::Value>) -> Arg {
+    let Some(default) = default.map(format_value) else { return arg };
+    let default = match swarm::DRAWN.contains(&name) {
+        true => format!("randomized; {default} with --swarm false"),
+        false => default,
+    };
+    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    arg.long_help(format!("{help} [default: {default}]"))
+}
+
+fn format_value(value: &toml::Value) -> String {
+    match value {
+        toml::Value::String(text) => text.clone(),
+        toml::Value::Array(elements) if elements.is_empty() => "none".to_owned(),
+        toml::Value::Table(fields) if fields.is_empty() => "none".to_owned(),
+        toml::Value::Array(elements) => elements.iter().map(format_value).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
+}
+
+/// Appends the lists of fault kinds and workloads to `--help`.
+fn with_catalog(command: Command) -> Command {
+    // Clap would wrap a long line into the first column.
+    let row = |name: &str, summary: &str| {
+        let lines = labrys_reports::wrapped(summary, 70, usize::MAX);
+        format!("  {name:<28}{}\n", lines.join(&format!("\n{:30}", "")))
+    };
+    let kinds: String = FaultKind::all().map(|kind| row(kind.what(), kind.summary())).collect();
+    let workloads: String = WORKLOADS.iter().map(|workload| row(workload.name, workload.summary)).collect();
+    let examples = command.get_after_long_help().map(ToString::to_string).unwrap_or_default();
+    command.after_long_help(format!(
+        "Fault kinds (docs/faults.md). Each can have a target, e.g. kill:leader or pause:\"one of followers\":\n{kinds}\n\
+         Workloads (docs/workloads.md):\n{workloads}\n{examples}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_is_in_a_group() {
+        let command = crate::command();
+        let visible = command.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut names: Vec<&str> = visible.map(Command::get_name).collect();
+        let mut grouped: Vec<&str> = COMMAND_GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        names.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(names, grouped);
+    }
+
+    #[test]
+    fn short_help_fits_on_a_screen_and_every_option_has_a_heading() {
+        let mut command = crate::command().term_width(120);
+        command.clone().debug_assert();
+        for name in ["test", "sim"] {
+            let command = command.find_subcommand_mut(name).unwrap();
+            let options =
+                command.get_arguments().filter(|arg| arg.get_long().is_some() && !arg.is_hide_set());
+            let unsorted: Vec<_> =
+                options.filter(|arg| arg.get_help_heading().is_none()).map(Arg::get_id).collect();
+            assert!(unsorted.is_empty(), "add these to HEADINGS: {unsorted:?}");
+            let help = command.render_help().to_string();
+            assert!(help.lines().count() <= 36, "{help}");
+        }
+    }
+}

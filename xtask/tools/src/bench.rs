@@ -1,0 +1,78 @@
+//! `cargo xtask bench`: the command line of `labrys-bench`.
+
+use std::path::PathBuf;
+
+use labrys_bench::CheckOptions;
+use labrys_bench::simulation::SimulationOptions;
+use labrys_bench::store::{StoreOptions, StoreReport};
+use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
+
+use crate::{docs, print_result};
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    #[command(subcommand)]
+    bench: Bench,
+    /// Write the table into the generated part of this file
+    #[arg(long, global = true, value_name = "FILE")]
+    markdown: Option<PathBuf>,
+}
+
+#[derive(clap::Subcommand)]
+enum Bench {
+    /// Measure the checker on generated histories, and other checkers on the same histories
+    #[command(after_help = labrys_bench::AFTER_HELP)]
+    Check(CheckOptions),
+    /// Measure the reference store, and etcd if it is installed, under the same load
+    #[command(after_help = labrys_bench::store::AFTER_HELP)]
+    Store(StoreOptions),
+    /// Measure the simulator
+    #[command(after_help = labrys_bench::simulation::AFTER_HELP)]
+    Sim(SimulationOptions),
+}
+
+/// Returns 1 if a verdict was wrong, otherwise 0.
+pub fn run(arguments: &Arguments) -> anyhow::Result<u8> {
+    let write = |bench: &str, table: &str| match &arguments.markdown {
+        Some(file) => docs::replace(file, &format!("cargo xtask bench {bench}"), table),
+        None => Ok(()),
+    };
+    match &arguments.bench {
+        Bench::Check(options) => {
+            let Some(report) = labrys_bench::run(options)? else { return Ok(0) };
+            // The table has been printed row by row.
+            print_result("", options.json.then_some(&report.results))?;
+            // Each selection of rows has its own section in the file.
+            let only = options
+                .only
+                .iter()
+                .map(|filter| format!(" --only {}", shlex::try_quote(filter).unwrap_or_default()));
+            write(&format!("check{}", only.collect::<String>()), &format!("```text\n{}```\n", report.table))?;
+            Ok(u8::from(report.is_wrong))
+        }
+        Bench::Store(options) => match supervisor::enter(None)? {
+            Entered::Finished { exit_code, message, .. } => {
+                message.iter().for_each(|message| eprintln!("error: {message}"));
+                Ok(exit_code)
+            }
+            Entered::Inside(namespaces) => {
+                let report = measure_store(options.clone(), namespaces)?;
+                print_result(&report.markdown(), options.json.then_some(&report))?;
+                write("store", &report.markdown())?;
+                Ok(0)
+            }
+        },
+        Bench::Sim(options) => {
+            let report = labrys_bench::simulation::run(options)?;
+            print_result(&report.markdown(), options.json.then_some(&report))?;
+            write("sim", &report.markdown())?;
+            Ok(u8::from(report.is_wrong()))
+        }
+    }
+}
+
+fn measure_store(options: StoreOptions, namespaces: TestNamespaces) -> anyhow::Result<StoreReport> {
+    // Runs on a worker thread, where handoffs between tasks are faster.
+    let measure = async move { labrys_bench::store::run(&options, &namespaces).await };
+    tokio::runtime::Runtime::new()?.block_on(async { tokio::spawn(measure).await })?
+}

@@ -1,0 +1,80 @@
+//! `cargo xtask docs`: regenerates tables and pictures in `docs/`.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, ensure};
+use labrys_campaign::files::write_file;
+use labrys_simulator::scenario::{SCENARIOS, Scenario};
+
+#[derive(clap::Subcommand)]
+pub enum Target {
+    /// Reproduce all published bugs and write their table into docs/results.md. Installs missing versions
+    Bugs,
+    /// Draw each scenario with its first defect into docs/images/scenarios/
+    Scenarios,
+}
+
+pub fn run(target: &Target) -> anyhow::Result<()> {
+    match target {
+        Target::Bugs => {
+            let table = labrys(&["system", "bugs", "--install"])?;
+            ensure!(!table.contains("Not tested:"), "the table needs all systems:{table}");
+            replace(Path::new("docs/results.md"), "cargo xtask docs bugs", &format!("{}\n", table.trim()))
+        }
+        Target::Scenarios => SCENARIOS.iter().try_for_each(|(name, _)| {
+            let (scenario, file) = (Scenario::named(name)?, format!("docs/images/scenarios/{name}.svg"));
+            let defect = scenario.defect.iter().take(1).flat_map(|defect| ["--defect", &defect.name]);
+            labrys(&["scenario", "run", name, "--svg", &file].into_iter().chain(defect).collect::<Vec<_>>())
+                .map(drop)
+        }),
+    }
+}
+
+/// Runs `labrys` and returns its standard output. A violation is not an error.
+fn labrys(arguments: &[&str]) -> anyhow::Result<String> {
+    let mut command = Command::new(crate::runner().program);
+    let output = command.args(arguments).stderr(Stdio::inherit()).output().context("starting labrys")?;
+    ensure!(
+        matches!(output.status.code(), Some(0 | 1)),
+        "`labrys {}` failed with {}",
+        arguments.join(" "),
+        output.status
+    );
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Replaces the text between the begin and end markers of `command` in `file`.
+pub fn replace(file: &Path, command: &str, text: &str) -> anyhow::Result<()> {
+    let begin = format!("<!-- made by `{command}`: begin -->\n");
+    let end = format!("<!-- made by `{command}`: end -->");
+    let page = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
+    let replaced = (|| {
+        let (before, rest) = page.split_once(&begin)?;
+        let (_, after) = rest.split_once(&end)?;
+        Some(format!("{before}{begin}{text}{end}{after}"))
+    })();
+    let replaced =
+        replaced.with_context(|| format!("{}: no lines `{}` and `{end}`", file.display(), begin.trim()))?;
+    write_file(file, replaced)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replaces_only_the_section_of_the_command() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("page.md");
+        let marks = |command: &str, text: &str| {
+            format!("<!-- made by `{command}`: begin -->\n{text}\n<!-- made by `{command}`: end -->\n")
+        };
+        std::fs::write(&file, format!("# A\n{}{}z\n", marks("a", "old"), marks("b", "b"))).unwrap();
+        replace(&file, "a", "new\n").unwrap();
+        let page = std::fs::read_to_string(&file).unwrap();
+        assert_eq!(page, format!("# A\n{}{}z\n", marks("a", "new"), marks("b", "b")));
+        let error = replace(&file, "c", "new\n").unwrap_err();
+        assert!(error.to_string().contains("no lines `<!-- made by `c`: begin -->`"), "{error}");
+    }
+}

@@ -1,0 +1,68 @@
+//! The tasks of `cargo xtask` that need the Labrys libraries. They start the `labrys` binary next to this one.
+
+mod bench;
+mod defects;
+mod docs;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use labrys_campaign::Runner;
+use labrys_harness::runner::is_usage;
+
+const USAGE: u8 = 254;
+const ENVIRONMENT: u8 = 255;
+
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask")]
+enum Task {
+    /// Check that Labrys finds the known defects of the reference store
+    Defects(defects::Arguments),
+    /// Measure the checker, the reference store or the simulator
+    Bench(bench::Arguments),
+    /// Regenerate tables and pictures in docs/
+    #[command(subcommand)]
+    Docs(docs::Target),
+    /// Run one measurement for `bench`
+    #[command(name = labrys_bench::ROW_COMMAND, hide = true)]
+    BenchRow,
+}
+
+fn main() -> ExitCode {
+    // A panic of the simulated store is part of a verdict, not a bug in Labrys.
+    let default_hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !labrys_simulator::is_in_store() {
+            default_hook(panic);
+        }
+    }));
+    let outcome = match Task::try_parse() {
+        Ok(Task::Defects(arguments)) => defects::run(&arguments),
+        Ok(Task::Bench(arguments)) => bench::run(&arguments),
+        Ok(Task::Docs(target)) => docs::run(&target).map(|()| 0),
+        Ok(Task::BenchRow) => labrys_bench::serve_row().map(|()| 0),
+        Err(error) => error.print().map(|()| if error.use_stderr() { USAGE } else { 0 }).map_err(Into::into),
+    };
+    ExitCode::from(outcome.unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        let is_bench_usage = matches!(error.downcast_ref(), Some(labrys_bench::BenchError::Usage(_)));
+        if is_usage(&error) || is_bench_usage { USAGE } else { ENVIRONMENT }
+    }))
+}
+
+fn runner() -> Runner {
+    let program = std::env::current_exe().unwrap_or_default().with_file_name("labrys");
+    Runner { program, log: |line| eprintln!("{line}"), checksums: false }
+}
+
+/// Prints a result as JSON if there is one, in which case `text` goes to standard error.
+fn print_result(text: &str, json: Option<&impl serde::Serialize>) -> anyhow::Result<()> {
+    match json {
+        Some(json) => {
+            eprintln!("{text}");
+            println!("{}", serde_json::to_string_pretty(json)?);
+        }
+        None => println!("{text}"),
+    }
+    Ok(())
+}
