@@ -16,11 +16,14 @@ fn values_that_make_no_sense_are_wrong_usage_and_the_error_says_what_would_be_ri
         ("--nodez 3", ["--nodez", "--nodes"]),
         ("--nodes 0", ["--nodes", "between 1 and 99"]),
         ("--test-count 0", ["--test-count", "at least 1"]),
+        ("--shard 1/2", ["--shard", "Add --test-count"]),
+        ("--shard 3/3 --test-count 2", ["--shard", "at most 2 shards"]),
         ("--concurrency many", ["--concurrency", "2n"]),
         ("--time-limit soon", ["--time-limit", "soon"]),
-        ("--nemesis earthquake", ["earthquake", "partition"]),
+        ("--nemesis partiton", ["partiton", "the closest is `partition`"]),
         ("--workload banana", ["--workload", "register"]),
-        ("--defect bad-luck", ["bad-luck", "local-leader-read"]),
+        ("--workload regster", ["--workload", "Did you mean `register`?"]),
+        ("--defect folower-read", ["folower-read", "The closest is `follower-read`"]),
         ("--system oracle", ["--system", "labrys-store"]),
         ("absent.toml", ["absent.toml", "absent.toml"]),
     ] {
@@ -29,7 +32,7 @@ fn values_that_make_no_sense_are_wrong_usage_and_the_error_says_what_would_be_ri
     assert!(names_in(directory.path()).is_empty(), "wrong usage leaves no run directory");
     fs::write(directory.path().join("campaign.toml"), "nodes = 3\nnemisis = [\"kill\"]\n").unwrap();
     run(directory.path(), "test campaign.toml")
-        .expect_one_clear_error(USAGE, &["campaign.toml", "line 2", "nemisis", "nemesis"]);
+        .expect_one_clear_error(USAGE, &["campaign.toml", "line 2", "nemisis", "The closest is `nemesis`"]);
     run(directory.path(), "report .").expect_one_clear_error(USAGE, &["test.toml"]);
     run(directory.path(), "heal nowhere").expect_one_clear_error(USAGE, &["nowhere"]);
     run(directory.path(), "shrink nowhere").expect_one_clear_error(USAGE, &["nowhere", "directory of a run"]);
@@ -78,7 +81,7 @@ fn the_doctor_reports_iptables_as_missing_if_any_program_of_a_partition_fails() 
 
 #[test]
 fn seeds_draw_network_faults_where_the_doctor_finds_what_they_need_and_say_so_if_not() {
-    const LEFT_OUT: &str = "no seed draws faults of the kind `network`";
+    const LEFT_OUT: &str = "network faults are not available on this machine";
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let diagnosis = run(directory.path(), "doctor --json").expect_code(0).json();

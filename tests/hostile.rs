@@ -164,13 +164,14 @@ fn secrets_reach_the_nodes_and_no_file() {
     let directory = directory.path();
     fs::write(directory.join("system.toml"), LEAKY_SYSTEM).unwrap();
     fs::write(directory.join("client.sh"), LEAKY_CLIENT).unwrap();
+    fs::write(directory.join("campaign.toml"), "fault-free = '0s'").unwrap();
     let test = |arguments: &str| {
         let mut command = labrys(directory, &format!("test {arguments}"));
         command.env("INHERITED", "hunter2-inherited").env("EXPECTED", "hunter2-password");
         command
     };
-    let options = "--system system.toml --swarm false --nodes 1 --concurrency 1 --rate 20 --time-limit 1s --recovery-timeout 5s \
-        --nemesis kill --nemesis-interval 300ms --fault-free 0s --junit labrys-runs/junit.xml --option password=hunter2-password \
+    let options = "campaign.toml --system system.toml --swarm false --nodes 1 --concurrency 1 --rate 20 --time-limit 1s --recovery-timeout 5s \
+        --nemesis kill --nemesis-interval 300ms --junit labrys-runs/junit.xml --option password=hunter2-password \
         --option url=db://user:hunter2-url@host --secret password --secret INHERITED";
     let finished = finish(&mut test(options)).expect_code(UNKNOWN);
     assert!(!finished.printed().contains("hunter2"), "{finished:?}");

@@ -10,8 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 use common::{
-    ENVIRONMENT, INVALID, USAGE, finish, labrys, names_in, path_with_labrys, root, run, schema,
-    whole_machine,
+    ENVIRONMENT, INVALID, USAGE, finish, labrys, names_in, path_with_labrys, root, run, schema, whole_machine,
 };
 use labrys_checker::verdict::{
     Candidate, CheckVerdict, Configuration, CutShort, Evidence, ExplanationPart, InvolvedTransaction,

@@ -18,26 +18,26 @@ fn run(language: &str, program: &str, arguments: &str) {
 #[requires("python3")]
 #[test]
 fn the_recorder_for_python_passes_its_tests() {
-        run("python", "python3", "test_labrys.py");
+    run("python", "python3", "test_labrys.py");
 }
 
 #[requires("go")]
 #[test]
 fn the_recorder_for_go_passes_its_tests() {
-        run("go", "go", "test -count=1 .");
+    run("go", "go", "test -count=1 .");
 }
 
 #[requires("javac")]
 #[test]
 fn the_recorder_for_java_passes_its_tests() {
-        let classes = tempfile::tempdir().unwrap();
-        let classes = classes.path().display();
-        run("java", "javac", &format!("-d {classes} labrys/History.java HistoryTest.java"));
-        run("java", "java", &format!("-cp {classes} HistoryTest"));
+    let classes = tempfile::tempdir().unwrap();
+    let classes = classes.path().display();
+    run("java", "javac", &format!("-d {classes} labrys/History.java HistoryTest.java"));
+    run("java", "java", &format!("-cp {classes} HistoryTest"));
 }
 
 #[requires("node")]
 #[test]
 fn the_recorder_for_javascript_passes_its_tests() {
-        run("javascript", "node", "labrys.test.cjs");
+    run("javascript", "node", "labrys.test.cjs");
 }

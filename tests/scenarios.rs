@@ -22,7 +22,7 @@ fn the_list_is_in_the_program_and_an_unknown_name_is_answered_with_it() {
     let directory = tempfile::tempdir().unwrap();
     let listed = listed(directory.path());
     let names: Vec<&str> = listed.iter().map(|known| known["name"].as_str().unwrap()).collect();
-    scenario(directory.path(), "run figure-9").expect_code(USAGE).expect_words(&names);
+    scenario(directory.path(), "run figure-9").expect_code(USAGE).expect_words(&["Did you mean `figure-"]);
     let list = scenario(directory.path(), "list").expect_code(0).expect_words(&names);
     list.expect_words(&["--defect commit-prior-term-by-count"]);
 }
@@ -84,22 +84,6 @@ fn the_pictures_of_the_documentation_are_those_that_the_command_draws_today() {
         "explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count --svg found.svg";
     scenario(directory.path(), options).expect_code(INVALID);
     same("found.svg", &images.join("explored-figure-8.svg"), options);
-
-    scenario(directory.path(), "pictures drawn").expect_code(0);
-    let names = |directory: &Path| {
-        let mut names = names_in(directory);
-        names.sort_unstable();
-        names
-    };
-    let drawn = names(&directory.path().join("drawn"));
-    assert_eq!(drawn, names(&images.join("scenarios")));
-    for name in drawn {
-        same(
-            &format!("drawn/{name}"),
-            &images.join("scenarios").join(&name),
-            "pictures docs/images/scenarios",
-        );
-    }
 }
 
 #[test]

@@ -10,10 +10,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use common::{
-    ENVIRONMENT, Finished, binary, eventually, finish, names_in, nothing, root,
-    whole_machine,
-};
+use common::{ENVIRONMENT, Finished, binary, eventually, finish, names_in, nothing, root, whole_machine};
 use labrys_prerequisites::requires;
 use serde_json::Value;
 

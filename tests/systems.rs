@@ -6,9 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use common::{
-    ENVIRONMENT, Process, USAGE, finish, free_port, labrys, names_in, root, run, verdict,
-};
+use common::{ENVIRONMENT, Process, USAGE, finish, free_port, labrys, names_in, root, run, verdict};
 use labrys_prerequisites::requires;
 use serde_json::Value;
 use tempfile::TempDir;

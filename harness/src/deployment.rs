@@ -31,7 +31,9 @@ impl Deployment {
         directory: &RunDirectory,
     ) -> Result<Deployment> {
         if config.disk == DiskKind::Ext4 && namespaces.is_some_and(TestNamespaces::has_user_namespace) {
-            bail!("--disk ext4: only root can mount an ext4 file system. Run labrys as root, or omit --disk");
+            bail!(
+                "disk = 'ext4': only root can mount an ext4 file system. Run labrys as root, or omit `disk`"
+            );
         }
         let run_tag: RunTag = format!("{:x}", config.seed.0).parse()?;
         let unpacked = system.unpacked(&directory.system());

@@ -50,7 +50,7 @@ type Requirement = (&'static str, &'static str, bool, fn() -> ProbeResult);
 const REQUIREMENTS: &[Requirement] = &[
     ("network-namespaces", "the network of each node", true, network_namespaces),
     ("fuse", "power cuts and disk faults", false, fuse),
-    ("ext4", "power cuts with --disk ext4", false, ext4),
+    ("ext4", "power cuts with disk = 'ext4'", false, ext4),
     ("iptables", "partitions", true, || partition(false, INSTALL_IPTABLES)),
     ("xt_length", "faults `partition-inbound-data`", false, || partition(true, &load("xt_length"))),
     ("xt_statistic", "packet loss", false, || {

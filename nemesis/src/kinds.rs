@@ -198,9 +198,14 @@ impl FromStr for FaultKind {
         let text = text.trim();
         let unknown = |problem: &str| format!("unknown fault kind `{text}`; {problem}");
         let (name, target) = text.split_once(':').map_or((text, None), |(name, target)| (name, Some(target)));
-        let names = || rows().map(|row| row.name).collect::<Vec<_>>().join(", ");
-        let row = rows().find(|row| row.name == name);
-        let row = row.ok_or_else(|| unknown(&format!("known are: {}", names())))?;
+        let row = rows().find(|row| row.name == name).ok_or_else(|| {
+            let similarity = |known: &str| strsim::jaro_winkler(name, known);
+            let closest = rows().map(|row| row.name).max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+            unknown(&format!(
+                "the closest is `{}`, and `labrys test --help` lists all",
+                closest.unwrap_or_default()
+            ))
+        })?;
         let target = target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
         let kind = FaultKind { row, target };
         if kind.target.is_some() && !kind.takes_target() {
@@ -272,12 +277,10 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_name_is_an_error_that_lists_the_known_ones() {
+    fn a_misspelt_name_gets_a_suggestion() {
         let text = "partitoin".parse::<FaultKind>().unwrap_err();
         assert!(text.contains("`partitoin`"), "{text}");
-        for kind in FaultKind::all() {
-            assert!(text.contains(kind.what()), "{text}");
-        }
+        assert!(text.contains("the closest is `partition`"), "{text}");
     }
 
     #[test]

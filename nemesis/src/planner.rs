@@ -317,7 +317,7 @@ fn why_without_faults(kind: &FaultKind, seed: Seed, config: &PlanConfig) -> &'st
     } else if plan(seed, &without_limit).faults.is_empty() {
         "the time limit is too short for one"
     } else {
-        "--outage-budget does not allow one"
+        "`outage-budget` does not allow one"
     }
 }
 
@@ -590,7 +590,7 @@ mod tests {
         for (config, missing, reason) in [
             (one_node, "partition", "cluster is too small"),
             (config("none,kill", 1_000, 10), "kill", "time limit is too short"),
-            (without_outages, "kill", "--outage-budget does not allow"),
+            (without_outages, "kill", "`outage-budget` does not allow"),
         ] {
             let [(kind, why)] = &kinds_without_faults(Seed(1), &config)[..] else { panic!("{config:?}") };
             assert!(kind.what() == missing && why.contains(reason), "{kind}: {why}");

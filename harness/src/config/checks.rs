@@ -74,7 +74,7 @@ impl TestConfig {
         ] {
             check(duration >= SHORTEST, option, || "must be at least 1ms".to_owned())?;
         }
-        check(self.fault_free.is_zero() || self.fault_free_every >= SHORTEST, "--fault-free-every", || {
+        check(self.fault_free.is_zero() || self.fault_free_every >= SHORTEST, "fault-free-every", || {
             "must be at least 1ms".to_owned()
         })?;
         if !self.nemesis_interval.is_zero() {
@@ -117,15 +117,5 @@ impl TestConfig {
 }
 
 fn one_of(option: &'static str, name: &str, known: &[&str]) -> Result<(), ConfigError> {
-    check(known.contains(&name), option, || {
-        format!("unknown {} `{name}`. Use {}", option.trim_start_matches("--"), alternatives(known))
-    })
-}
-
-/// `a, b or c`.
-fn alternatives(names: &[&str]) -> String {
-    match names {
-        [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
-        _ => names.concat(),
-    }
+    check(known.contains(&name), option, || super::unknown_name(option.trim_start_matches("--"), name, known))
 }

@@ -1,8 +1,8 @@
-//! The option `--commands`: the user's commands for application faults.
+//! The option `commands`: the user's commands for application faults.
 
 use std::collections::BTreeMap;
 
-use labrys_nemesis::{CommandLine, Fault, NodeCommand, NodeCommandName};
+use labrys_nemesis::{Fault, NodeCommand, NodeCommandName};
 use serde::{Deserialize, Serialize};
 
 use super::{ConfigError, TestConfig, check};
@@ -28,27 +28,17 @@ impl UserCommands {
     }
 }
 
-pub(super) fn read_command(text: &str) -> Result<UserCommands, String> {
-    let Some((name, command)) =
-        text.split_once('=').filter(|(name, command)| !name.is_empty() && !command.is_empty())
-    else {
-        return Err(format!("`{text}` is not NAME=COMMAND"));
-    };
-    let run = CommandLine(["sh", "-c", command].map(String::from).to_vec());
-    Ok(UserCommands(BTreeMap::from([(name.to_owned(), NodeCommand { run, undo: None, verify: None })])))
-}
-
 impl TestConfig {
     /// Every command must have a program, and every command that a fault runs must exist.
     pub(super) fn check_commands(&self) -> Result<(), ConfigError> {
         let kinds = self.fault_kinds()?;
         for (name, command) in &self.commands.0 {
-            check(*name != NodeCommandName::AnyCommand.key(), "--commands", || {
+            check(*name != NodeCommandName::AnyCommand.key(), "commands", || {
                 format!("`{name}` stands for any command. Use another name")
             })?;
             let verify_line = command.verify.as_ref().map(|verify| &verify.command);
             let lines = [Some(&command.run), command.undo.as_ref(), verify_line];
-            check(lines.into_iter().flatten().all(|line| !line.0.is_empty()), "--commands", || {
+            check(lines.into_iter().flatten().all(|line| !line.0.is_empty()), "commands", || {
                 format!("`{name}`: the command is empty")
             })?;
         }
@@ -57,9 +47,8 @@ impl TestConfig {
             |fault: &Fault| matches!(fault, Fault::Application { command: NodeCommandName::AnyCommand, .. });
         let is_any_wanted = kinds.iter().any(|kind| kind.what() == "application-command")
             || self.faults.0.iter().any(|timed| wants_any(&timed.fault));
-        check(!is_any_wanted || !own.is_empty(), "--commands", || {
-            "application-command needs a command. Add --commands NAME=COMMAND, or [commands] in a campaign file"
-                .to_owned()
+        check(!is_any_wanted || !own.is_empty(), "commands", || {
+            "application-command needs a command. Add the table [commands] to the campaign file".to_owned()
         })?;
         let named = self.faults.0.iter().filter_map(|timed| match &timed.fault {
             Fault::Application { command: NodeCommandName::Command(name), .. } => Some(name),

@@ -1,4 +1,4 @@
-//! The option `--disk`. Of power cuts and disk faults, a real file system supports one: a power cut that loses all unsynced data.
+//! The option `disk`. Of power cuts and disk faults, a real file system supports one: a power cut that loses all unsynced data.
 
 use labrys_nemesis::{DiskKind, Family, Fault, FaultKind, PowerLoss};
 
@@ -23,13 +23,13 @@ impl TestConfig {
         if self.disk != DiskKind::Ext4 {
             return Ok(());
         }
-        check(self.testbed == NETNS, "--disk", || {
+        check(self.testbed == NETNS, "disk", || {
             let why = if self.is_simulated() {
                 "the simulator has its own disks"
             } else {
                 "on other machines, a killed agent would leave its mounts behind"
             };
-            format!("`{}` works only with --testbed {NETNS}: {why}. Remove --disk", self.disk)
+            format!("`{}` works only with --testbed {NETNS}: {why}. Remove `disk`", self.disk)
         })?;
         let is_for_it = |kind: &FaultKind| {
             kind.what() == PLAIN || !matches!(kind.family(), Some(Family::Disk | Family::PowerCut))
@@ -37,8 +37,8 @@ impl TestConfig {
         // A list takes the place of what is planned.
         let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
         if let Some(kind) = planned.into_iter().find(|kind| !is_for_it(kind)) {
-            return check(false, "--disk", || {
-                format!("`{}` does not support `{kind}`. Remove --disk, or use `{PLAIN}`", self.disk)
+            return check(false, "disk", || {
+                format!("`{}` does not support `{kind}`. Remove `disk`, or use `{PLAIN}`", self.disk)
             });
         }
         let wrong = self.faults.0.iter().position(|timed| match &timed.fault {
@@ -46,9 +46,9 @@ impl TestConfig {
             Fault::PowerCut { loss, .. } => *loss != PowerLoss::Everything,
             _ => false,
         });
-        check(wrong.is_none(), "--disk", || {
+        check(wrong.is_none(), "disk", || {
             format!(
-                "`{}` does not support fault {} of the list. Remove --disk, or use `power-cut` with `loss = \"everything\"`",
+                "`{}` does not support fault {} of the list. Remove `disk`, or use `power-cut` with `loss = \"everything\"`",
                 self.disk,
                 wrong.unwrap_or_default() + 1
             )

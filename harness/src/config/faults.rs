@@ -213,9 +213,9 @@ impl TestConfig {
 
     /// `libfaketime` works only for programs that are started on this machine.
     pub(super) fn check_clock_by(&self) -> Result<(), ConfigError> {
-        check(self.clock_by == ClockBy::Own || self.testbed == NETNS, "--clock-by", || {
+        check(self.clock_by == ClockBy::Own || self.testbed == NETNS, "clock-by", || {
             format!(
-                "`libfaketime` works only with --testbed netns. Remove --clock-by for --testbed {}; for other machines see \
+                "`libfaketime` works only with --testbed netns. Remove `clock-by` for --testbed {}; for other machines see \
                  `real-clock` in docs/ssh.md",
                 self.testbed
             )
@@ -226,9 +226,9 @@ impl TestConfig {
                 Fault::Resource { fault, .. } => !matches!(fault, ResourceFault::CpuPercent(_)),
                 _ => false,
             });
-        check(self.clock_by == ClockBy::Own || !limits_files, "--clock-by", || {
+        check(self.clock_by == ClockBy::Own || !limits_files, "clock-by", || {
             format!(
-                "`libfaketime` does not work with {}: it opens a file at each read of the clock. Remove these faults, or --clock-by",
+                "`libfaketime` does not work with {}: it opens a file at each read of the clock. Remove these faults, or `clock-by`",
                 KEEP_FROM_OPENING.join(", ")
             )
         })?;
@@ -239,7 +239,7 @@ impl TestConfig {
             _ => false,
         });
         check(self.clock_by == ClockBy::Own || !is_too_fast, "--faults", || {
-            format!("`drift-percent` is at most {FASTEST_BY_LIBRARY_PERCENT} with --clock-by libfaketime")
+            format!("`drift-percent` is at most {FASTEST_BY_LIBRARY_PERCENT} with clock-by = 'libfaketime'")
         })
     }
 

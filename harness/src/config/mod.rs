@@ -37,7 +37,6 @@ pub use self::concurrency::Concurrency;
 pub use self::faults::{ClockBy, InboundCut};
 pub use self::simulation::SimulationOptions;
 
-use self::commands::read_command;
 use self::faults::read_faults;
 pub(crate) use self::faults::tolerated;
 
@@ -59,17 +58,19 @@ pub enum ConfigError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Checks {
-    /// All that the system shows, also of the inside of its nodes
+    /// Everything that the system exposes, including the internal state of its nodes
     All,
-    /// What every system shows: results of operations, and nodes that exit
+    /// Only what every system exposes: results of operations, and node exits
     BlackBox,
 }
 
 /// Declares the options once: the optional form (flags and file), the resolved form, the defaults, and what joins them.
+///
+/// An option starts with the clap attributes of its flag in brackets, or with `@skip` if only campaign files can set it.
 macro_rules! options {
     ($(
         $(#[doc = $doc:literal])+
-        $([$($argument:tt)+])? $field:ident
+        $([$($argument:tt)+])? $(@$file_only:ident)? $field:ident
             : $type:ty $([serde $with:literal / $with_option:literal])? = $default:expr;
     )+) => {
         /// Options of `labrys test`; what is absent has its default.
@@ -78,15 +79,16 @@ macro_rules! options {
         pub struct TestOptions {
             $(
                 $(#[doc = $doc])+
-                #[arg(long $(, $($argument)+)?)]
+                $(#[arg(long, $($argument)+)])?
+                $(#[arg($file_only)])?
                 $(#[serde(with = $with_option)])?
                 pub $field: Option<$type>,
             )+
             /// What only the simulator knows: a table in files, without flags.
             #[arg(skip)]
             pub simulation: Option<SimulationOptions>,
-            /// Whether the seed draws the options that are not set, within what the system offers; the run prints them. false: they have
-            /// their defaults. Unset: true, but false for a campaign file
+            /// Randomize the options that you leave unset, and print them. With false, they have their defaults [default: true; false with
+            /// a campaign file]
             #[arg(long, value_name = "BOOL")]
             pub swarm: Option<bool>,
         }
@@ -161,118 +163,124 @@ macro_rules! options {
 pub(crate) const USUAL_TIME_LIMIT: Duration = Duration::from_secs(30);
 
 options! {
-    /// Name of the test, and of the directory of its runs
+    /// Name of the test, and of the directory that holds its runs
     [value_name = "NAME"] name: String = |_| "labrys".to_owned();
     /// Number of nodes, 1 to 99
     [value_name = "N"] nodes: usize = |_| 5;
-    /// How long clients run and faults are injected, e.g. 30s or 2m. If drawn: thirty times --failover-time, from 30s to 3m; 30s
-    /// without faults
+    /// How long to run clients and faults, e.g. 30s or 2m
+    ///
+    /// If randomized: 30 times --failover-time, between 30s and 3m; 30s without faults
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| USUAL_TIME_LIMIT;
-    /// Number of client threads: 10, or 2n for two per node
+    /// Number of clients: 10, or 2n for two per node
     [value_name = "N|Nn"] concurrency: Concurrency = |_| Concurrency::Threads(10);
-    /// Mean number of operations per second, all clients together. 0: no limit
+    /// Mean operations per second over all clients; 0 means unlimited
     [value_name = "OPS/S"] rate: f64 = |_| 1000.0;
-    /// Operations of the clients; `labrys test --help` lists the workloads at its end
+    /// What the clients do, e.g. register or list-append
     [value_name = "NAME"] workload: String = |_| "register".to_owned();
-    /// Isolation level that clients ask the system for, and that transactions must satisfy, e.g. snapshot-isolation; for the workload
-    /// sessions a guarantee, e.g. read-your-writes, or if unset causal. See docs/transactions.md
+    /// Isolation level that clients request and transactions must satisfy, e.g. snapshot-isolation. For the sessions workload, a session
+    /// guarantee such as read-your-writes (causal if unset). See docs/transactions.md
     [value_name = "LEVEL"] consistency: String = |_| Level::default().to_string();
-    /// Fault kinds, comma-separated; `labrys test --help` lists them at its end. `none`: no faults. `all`: all families that
-    /// the system and the testbed support, except restart. `kill=3s` sets the interval of one kind
+    /// Faults to inject, e.g. partition,kill:leader; or none, or all
+    ///
+    /// `all` is every family that the system and the testbed support, except restart. `kill=3s` sets the interval of one kind. The kinds are
+    /// listed below
     [value_name = "KIND[=DURATION]", value_delimiter = ',']
     nemesis: Vec<String> = |_| ["partition", "pause", "kill"].map(String::from).to_vec();
-    /// Mean duration of a fault, and mean pause before the next fault of that kind; at least 20ms. 0s: each time anything from a tenth of
-    /// --failover-time to ten times as long
+    /// Mean duration of a fault, and mean pause before the next one of its kind; at least 20ms. With 0s, each is random between 0.1 and 10
+    /// times --failover-time
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     nemesis_interval: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(5);
-    /// About how long the system takes to choose a new leader. With --nemesis-interval 0s, faults have times around it. Leases are shorter if it is short
+    /// Roughly how long the system takes to elect a leader. Random fault durations and lease lengths scale with it
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     failover_time: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
-    /// Length of the fault-free periods, in which the cluster can recover. 0s: no such periods. Unset: one --nemesis-interval; if that is
-    /// 0s, ten times --failover-time
-    [value_name = "DURATION", value_parser = humantime::parse_duration]
-    fault_free: Duration [serde "humantime_serde" / "humantime_serde::option"]
+    /// Length of the fault-free periods in which the cluster can recover; 0s disables them. Defaults to --nemesis-interval or, if that is 0s,
+    /// ten times --failover-time
+    @skip fault_free: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::from_secs(5);
-    /// Time with faults between two fault-free periods. Unset: six times --nemesis-interval; if that is 0s, sixty times --failover-time
-    [value_name = "DURATION", value_parser = humantime::parse_duration]
-    fault_free_every: Duration [serde "humantime_serde" / "humantime_serde::option"]
+    /// Time between fault-free periods. Defaults to six times --nemesis-interval or, if that is 0s, sixty times --failover-time
+    @skip fault_free_every: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::from_secs(30);
-    /// Largest share of the time, in percent, in which planned faults may leave the cluster without a majority or a leader. Longer ones are
-    /// shortened or left out; one with several steps is planned whole or not at all. On real nodes, faults also rest while more of the seconds have
-    /// had no successful operation. 100: no limit
-    [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
-    outage_budget: u8 = |_| 100;
-    /// Fault families that must take effect at least once each; otherwise the verdict is unknown. `all`: every family in this
-    /// run
+    /// Maximum percentage of the run in which planned faults may leave the cluster without a majority or a leader; 100 means unlimited. Faults
+    /// are shortened or dropped to fit, but a sequence is planned whole or not at all. On real nodes, faults also pause while the share of
+    /// seconds without a successful operation exceeds it
+    @skip outage_budget: u8 = |_| 100;
+    /// Fault families that must each take effect at least once, or the verdict is unknown. `all` is every family in the run
     [value_name = "FAMILY", value_delimiter = ',']
     require_effect: Vec<String> = |_| Vec::new();
-    /// Seed of every random choice. Unset: a new seed, which the run prints
+    /// Seed of all random choices; printed by every run
+    ///
+    /// Defaults to a random seed, or to 1 for a series in the simulator or with --shard
     [value_name = "U64"] seed: Seed = |fresh: Seed| fresh;
-    /// Number of keys in use at the same time, at most the number of client threads
+    /// Number of keys in use at a time; at most the number of clients
     [value_name = "N"] key_count: usize = |_| 5;
     /// Number of operations on a key before a new key replaces it
     [value_name = "N"] ops_per_key: u64 = |_| 500;
-    /// Whether each write to a key has a value of its own, so that no other write can explain what was read. false: one of five values
+    /// Write a distinct value each time, so that every read identifies its write. Otherwise there are five values
     [value_name = "BOOL"] unique_values: bool = |_| false;
-    /// Where the nodes run: netns (network namespaces on this machine), ssh (other machines; needs --hosts), attached (a running cluster;
-    /// use --attach) or sim (the simulator)
+    /// Where the nodes run: netns (network namespaces on this machine), ssh (remote machines; needs --hosts), attached (a running cluster; use
+    /// --attach) or sim (the simulator)
     [value_name = "NAME"] testbed: String = |_| NETNS.to_owned();
-    /// File system of the nodes in power cuts and disk faults: fuse (a new file is durable only when its directory was synced, too),
-    /// journaled (as ext4 and XFS behave; the default for all systems but the reference store), or ext4 (a real one, only for power-cut-plain;
-    /// needs root)
-    [value_name = "fuse|journaled|ext4"] disk: DiskKind = |_| DiskKind::Fuse;
-    /// System under test: a name from `labrys system list`, or the path of a description; see docs/systems.md
+    /// File system under power cuts and disk faults: fuse (a new file is durable only once its directory is synced), journaled (behaves like
+    /// ext4 and XFS; the default for all systems but the reference store), or ext4 (a real one; needs root, and supports only power-cut-plain)
+    @skip disk: DiskKind = |_| DiskKind::Fuse;
+    /// System under test: a name from `labrys system list`, or a path
+    ///
+    /// The path is that of a description; see docs/systems.md
     [value_name = "NAME|PATH"] system: String = |_| DEFAULT_SYSTEM.to_owned();
-    /// Option of the system under test, e.g. read-mode=lease; repeatable. `labrys system show NAME` lists them
+    /// Option of the system, e.g. read-mode=lease; repeatable
+    ///
+    /// `labrys system show NAME` lists them
     [value_name = "NAME=VALUE"] option: Vec<String> = |_| Vec::new();
     /// Option or environment variable whose value must not appear in the files and output of the run; repeatable. See SECURITY.md
     [value_name = "NAME"] secret: Vec<String> = |_| Vec::new();
-    /// Directory in which the run directories are created
+    /// Directory for the run directories
     [value_name = "DIR"] out: PathBuf = |_| PathBuf::from("labrys-runs");
-    /// How long a client waits for an answer. For the final reads of real nodes, it waits at least 2 s
+    /// How long a client waits for a response. Final reads on real nodes wait at least 2s
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     operation_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(1);
-    /// How long the cluster may take to start, then the client programs, and the cluster to recover after the faults are undone
+    /// Time limit for each of: starting the cluster, starting client programs, and recovering after the last fault
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     recovery_timeout: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(30);
-    /// Liveness check after the recovery: the node with this role sends but receives nothing, and the others must have a leader. Needs three nodes that
-    /// say who leads
+    /// Liveness check at the end: the node with this role can send but not receive, and the others must have a leader. Needs at least three
+    /// nodes that report their leader
     [value_name = "ROLE", value_enum] inbound_cut: InboundCut = |_| InboundCut::None;
     /// What clock faults change: own (the system's own clock, if it has one) or libfaketime (the wall clock of its process)
-    [value_name = "MEANS", value_enum] clock_by: ClockBy = |_| ClockBy::Own;
-    /// What the verdict rests on
+    @skip clock_by: ClockBy = |_| ClockBy::Own;
+    /// Which evidence the verdict may use
     [value_name = "EVIDENCE", value_enum] checks: Checks = |_| Checks::All;
     /// How long the checker may search before the verdict is unknown
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     check_time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::from_secs(120);
-    /// Longest time without a successful operation; a longer outage makes the run invalid. 0s: no limit
+    /// The run is invalid if no operation succeeds for longer than this; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_outage: Duration [serde "humantime_serde" / "humantime_serde::option"]
         = |_| Duration::ZERO;
-    /// Largest share of the run, in percent, that outages of 500 ms or more may take. 100: no limit
+    /// The run is invalid if outages of 500ms or more take a larger share of it; 100 means unlimited
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     max_outage_percent: u8 = |_| 100;
-    /// Longest time from the end of a fault to the next successful operation; a longer one makes the run invalid. 0s: no limit
+    /// The run is invalid if the first success after a fault takes longer than this; 0s means unlimited
     [value_name = "DURATION", value_parser = humantime::parse_duration]
     max_recovery: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| Duration::ZERO;
-    /// Smallest share of the operations, in percent, that must succeed. A failed cas, acquire or release does not count. 0: no limit
+    /// The run is invalid if a smaller share of operations succeeds. A failed cas, acquire or release is not counted
     [value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100)]
     min_success_percent: u8 = |_| 0;
-    /// Stop the clients at the first violation of the workload's model. Transactions and accounts are checked only at the end
+    /// Stop a run at its first violation
+    ///
+    /// Transactions and bank accounts are checked only at the end
     [value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true"]
     fail_fast: bool = |_| false;
-    /// Enable a known bug of the system, to test Labrys; repeatable. `cargo xtask defects --list` has the names
+    /// Enable a known bug of the reference store; repeatable
+    ///
+    /// `labrys-store defects` lists them
     [value_name = "NAME"] defect: Vec<String> = |_| Vec::new();
-    /// File with the machines for --testbed ssh; see docs/ssh.md. The first machine is the first node
+    /// File that lists the machines for --testbed ssh, in node order; see docs/ssh.md
     [value_name = "HOSTS.TOML"] hosts: Inventory = |_| Inventory::default();
-    /// File with the faults to inject instead of planned ones: a run's schedule.jsonl, or TOML with `faults = [...]`
+    /// Inject the faults in this file instead of planning them: a run's schedule.jsonl, or TOML with `faults = [...]`
     [value_name = "FILE", value_parser = read_faults]
     faults: FaultList = |_| FaultList::default();
-    /// Command for the fault kind application-command; a shell runs it on the nodes. For several commands, and for commands
-    /// that undo them, use the table `commands` of a campaign file
-    [value_name = "NAME=COMMAND", value_parser = read_command]
-    commands: UserCommands = |_| UserCommands::default();
+    /// Named commands that the fault kind application-command runs on the nodes
+    @skip commands: UserCommands = |_| UserCommands::default();
 }
 
 impl TestOptions {
@@ -285,8 +293,10 @@ impl TestOptions {
 
     /// Reads the text of a campaign file; `path` is what errors call it.
     pub fn parse(text: &str, path: &Path) -> Result<TestOptions, ConfigError> {
-        toml::from_str(text)
-            .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })
+        toml::from_str(text).map_err(|source| match unknown_key(text, &source) {
+            Some(problem) => ConfigError::System { path: path.to_owned(), problem },
+            None => ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) },
+        })
     }
 
     /// Serializes the options as a campaign file.
@@ -414,6 +424,39 @@ pub(crate) fn is_level_of(workload: &str, consistency: &str) -> bool {
 /// Returns the error for an invalid value of `option`.
 pub fn invalid(option: &'static str, problem: String) -> ConfigError {
     ConfigError::Invalid { option, problem }
+}
+
+/// Returns the message for an unknown `kind` of name: it suggests a close match, or else lists the `known` names.
+pub fn unknown_name(kind: &str, name: &str, known: &[&str]) -> String {
+    match (closest(name, known), known) {
+        (Some(close), _) if strsim::jaro_winkler(name, close) > 0.85 => {
+            format!("unknown {kind} `{name}`. Did you mean `{close}`?")
+        }
+        (_, [others @ .., last]) if !others.is_empty() => {
+            format!("unknown {kind} `{name}`. Use {} or {last}", others.join(", "))
+        }
+        _ => format!("unknown {kind} `{name}`. Use {}", known.concat()),
+    }
+}
+
+fn closest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
+    known
+        .iter()
+        .copied()
+        .max_by(|a, b| strsim::jaro_winkler(name, a).total_cmp(&strsim::jaro_winkler(name, b)))
+}
+
+/// If `error` points at an unknown top-level key of a campaign file, returns a message with the closest option. Serde would list all.
+fn unknown_key(text: &str, error: &toml::de::Error) -> Option<String> {
+    let span = error.span()?;
+    let key = text.get(span.clone())?;
+    let defaults = toml::Table::try_from(TestConfig::defaults()).ok()?;
+    let known: Vec<&str> = defaults.keys().map(String::as_str).chain(["swarm", "simulation"]).collect();
+    if known.contains(&key) || !text.parse::<toml::Table>().ok()?.contains_key(key) {
+        return None;
+    }
+    let line = text[..span.start].matches('\n').count() + 1;
+    Some(format!("line {line}: unknown option `{key}`. The closest is `{}`", closest(key, &known)?))
 }
 
 fn check(holds: bool, option: &'static str, problem: impl FnOnce() -> String) -> Result<(), ConfigError> {

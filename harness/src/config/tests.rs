@@ -188,9 +188,9 @@ fn every_invalid_value_is_refused_with_its_option() {
         ("nemesis = ['kill=often']", "--nemesis: `kill=often`: "),
         ("nemesis = ['quake=3s']", "--nemesis: unknown fault kind `quake`"),
         ("require-effect = ['disk']", "--require-effect: this run has no `disk` faults"),
-        ("nemesis = ['application-command']", "--commands: application-command needs a command"),
-        ("commands = { any-command = ['x'] }", "--commands: `any-command` stands for any"),
-        ("commands = { x = [] }", "--commands: `x`: the command is empty"),
+        ("nemesis = ['application-command']", "commands: application-command needs a command"),
+        ("commands = { any-command = ['x'] }", "commands: `any-command` stands for any"),
+        ("commands = { x = [] }", "commands: `x`: the command is empty"),
         ("testbed = 'moon'", "--testbed: unknown testbed `moon`. Use netns, ssh, attached or sim"),
         ("testbed = 'ssh'", "add --hosts hosts.toml"),
     ];
@@ -243,7 +243,7 @@ fn libfaketime_is_refused_outside_of_the_testbed_on_this_machine() {
     assert_eq!(by_library.clock_by, ClockBy::Libfaketime);
     assert!(by_library.to_toml().contains("clock-by = \"libfaketime\"\n"));
     let cases: [(&str, &str); 7] = [
-        ("testbed = 'sim'", "--clock-by: `libfaketime` works only with --testbed netns"),
+        ("testbed = 'sim'", "clock-by: `libfaketime` works only with --testbed netns"),
         (TWO_MACHINES, "real-clock"),
         ("nemesis = ['resource']", "opens a file at each read of the clock"),
         ("nemesis = ['resource-descriptors']", "opens a file at each read of the clock"),
@@ -366,12 +366,12 @@ fn ext4_supports_power_cuts_and_no_other_disk_fault() {
 
     let slow = "{ at-ms = 1, duration-ms = 1, kind = 'disk', target = 'all', fault = { slow-sync-ms = 3 } }";
     let cases: [(&str, &str); 6] = [
-        ("nemesis = ['power-cut-torn']", "--disk: `ext4` does not support `power-cut-torn`."),
-        ("nemesis = ['partition', 'disk-full=2s']", "--disk: `ext4` does not support `disk-full`."),
-        (&format!("faults = [{cut}, {slow}]"), "--disk: `ext4` does not support fault 2 of the list."),
+        ("nemesis = ['power-cut-torn']", "disk: `ext4` does not support `power-cut-torn`."),
+        ("nemesis = ['partition', 'disk-full=2s']", "disk: `ext4` does not support `disk-full`."),
+        (&format!("faults = [{cut}, {slow}]"), "disk: `ext4` does not support fault 2 of the list."),
         (&format!("faults = [{}]", cut.replace("everything", "torn")), "fault 1 of the list."),
-        ("testbed = 'sim'", "the simulator has its own disks. Remove --disk"),
-        (TWO_MACHINES, "--disk: `ext4` works only with --testbed netns"),
+        ("testbed = 'sim'", "the simulator has its own disks. Remove `disk`"),
+        (TWO_MACHINES, "disk: `ext4` works only with --testbed netns"),
     ];
     refused("disk = 'ext4'", &cases);
 }

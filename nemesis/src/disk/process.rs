@@ -68,7 +68,7 @@ fn mount(
             let failed = |error: io::Error| {
                 format!(
                     "cannot mount ext4: {error}. It needs root outside a user namespace, mkfs.ext4 and loop devices; see `labrys doctor`. \
-                     Power cuts also work without `--disk ext4`"
+                     Power cuts also work without `disk = 'ext4'`"
                 )
             };
             let disk = Ext4::mount(command_file, directory);

@@ -38,7 +38,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
     KindSpec::new(
         "application-command",
-        "your own commands: see --commands (real nodes only)",
+        "your own commands: the table `commands` of a campaign file (real nodes only)",
         |rng, aim| application(NodeCommandName::AnyCommand, rng, aim),
     ),
     KindSpec::new(

@@ -5,10 +5,10 @@ use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use labrys_prerequisites::requires;
 use labrys_nemesis::{
     DaemonSpec, DiskFault, DiskKind, Effect, Fault, Host as _, Lost, Nodes, PowerLoss, ProcessState, Signal,
 };
+use labrys_prerequisites::requires;
 
 use crate::bench::effects;
 use crate::disk::{

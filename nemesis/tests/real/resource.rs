@@ -4,10 +4,10 @@
 
 use std::path::{Path, PathBuf};
 
-use labrys_prerequisites::requires;
 use labrys_nemesis::{
     DaemonSpec, Effect, Fault, FaultReport, Host, LimitMechanism, Nodes, ProcessState, ResourceFault,
 };
+use labrys_prerequisites::requires;
 
 use nix::sys::signal::{Signal as System, kill};
 use nix::unistd::Pid;
@@ -235,30 +235,28 @@ fn a_process_over_its_memory_limit_is_restarted_without_cgroups() {
 }
 
 fn exceed_memory_limit(bench: &Bench, has_groups: bool) {
-        let go = bench.host.directory.join("go");
-        bench.with_nemesis(|nemesis| {
-            let report = nemesis.apply(0, short_of(ResourceFault::MemoryMarginKib(4_096))).unwrap();
-            let is_by_rlimit =
-                |effect: &&Effect| matches!(effect, Effect::MemoryLimited { by: LimitMechanism::Rlimit, .. });
-            assert_eq!(effects(&report).iter().any(is_by_rlimit), !has_groups, "{report:?}");
-            assert!(!report.evidence.took_effect, "{report:?}");
-            let first = bench.daemon();
-            std::fs::write(&go, "").unwrap();
-            wait_for("its end", || {
-                (bench.host.process_state(first).unwrap() == ProcessState::Gone).then_some(())
-            });
-            std::fs::remove_file(&go).unwrap();
-            let report = nemesis.undo(0).unwrap();
-            let effects = effects(&report);
-            assert!(
-                report.evidence.took_effect && effects.contains(&&Effect::MemoryEnded { process: first })
-            );
-            assert!(effects.contains(&&Effect::Restarted { process: bench.daemon() }), "{effects:?}");
-            let refusals = effects
-                .iter()
-                .any(|effect| effect.shows_effect() && matches!(effect, Effect::MemoryRefused { .. }));
-            assert_eq!(refusals, has_groups, "{effects:?}");
+    let go = bench.host.directory.join("go");
+    bench.with_nemesis(|nemesis| {
+        let report = nemesis.apply(0, short_of(ResourceFault::MemoryMarginKib(4_096))).unwrap();
+        let is_by_rlimit =
+            |effect: &&Effect| matches!(effect, Effect::MemoryLimited { by: LimitMechanism::Rlimit, .. });
+        assert_eq!(effects(&report).iter().any(is_by_rlimit), !has_groups, "{report:?}");
+        assert!(!report.evidence.took_effect, "{report:?}");
+        let first = bench.daemon();
+        std::fs::write(&go, "").unwrap();
+        wait_for("its end", || {
+            (bench.host.process_state(first).unwrap() == ProcessState::Gone).then_some(())
         });
+        std::fs::remove_file(&go).unwrap();
+        let report = nemesis.undo(0).unwrap();
+        let effects = effects(&report);
+        assert!(report.evidence.took_effect && effects.contains(&&Effect::MemoryEnded { process: first }));
+        assert!(effects.contains(&&Effect::Restarted { process: bench.daemon() }), "{effects:?}");
+        let refusals = effects
+            .iter()
+            .any(|effect| effect.shows_effect() && matches!(effect, Effect::MemoryRefused { .. }));
+        assert_eq!(refusals, has_groups, "{effects:?}");
+    });
 }
 
 #[requires("cgroup v1")]
@@ -273,19 +271,19 @@ fn a_process_within_its_memory_limit_survives_without_cgroups() {
 }
 
 fn stay_within_memory_limit(bench: &Bench, has_groups: bool) {
-        bench.with_nemesis(|nemesis| {
-            let limits = || std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
-            let (first, before) = (bench.daemon(), limits());
-            for (id, kib) in [(0, 65_536), (1, 131_072)] {
-                nemesis.apply(id, short_of(ResourceFault::MemoryMarginKib(kib))).unwrap();
-            }
-            assert_eq!((bench.groups().len(), limits() == before), (usize::from(has_groups), has_groups));
-            nemesis.undo(0).unwrap();
-            assert_eq!(bench.groups().len() + usize::from(limits() != before), 1, "another fault holds it");
-            let report = nemesis.undo(1).unwrap();
-            assert!(!report.evidence.took_effect, "{report:?}");
-            assert_eq!((bench.daemon(), limits()), (first, before));
-        });
+    bench.with_nemesis(|nemesis| {
+        let limits = || std::fs::read_to_string(format!("/proc/{}/limits", bench.daemon().pid)).unwrap();
+        let (first, before) = (bench.daemon(), limits());
+        for (id, kib) in [(0, 65_536), (1, 131_072)] {
+            nemesis.apply(id, short_of(ResourceFault::MemoryMarginKib(kib))).unwrap();
+        }
+        assert_eq!((bench.groups().len(), limits() == before), (usize::from(has_groups), has_groups));
+        nemesis.undo(0).unwrap();
+        assert_eq!(bench.groups().len() + usize::from(limits() != before), 1, "another fault holds it");
+        let report = nemesis.undo(1).unwrap();
+        assert!(!report.evidence.took_effect, "{report:?}");
+        assert_eq!((bench.daemon(), limits()), (first, before));
+    });
 }
 
 #[test]

@@ -89,7 +89,7 @@ impl Scenario {
         let found = SCENARIOS.iter().find(|(known, _)| *known == name);
         let (_, text) = found.with_context(|| {
             let names: Vec<&str> = SCENARIOS.iter().map(|(name, _)| *name).collect();
-            format!("unknown scenario `{name}`. Use one of {}", names.join(", "))
+            labrys_harness::config::unknown_name("scenario", name, &names)
         })?;
         Scenario::parse(name, text)
     }

@@ -67,14 +67,16 @@ impl fmt::Display for Defect {
 
 /// Error for an unknown defect name.
 #[derive(Debug, Error, PartialEq, Eq)]
-#[error("unknown defect `{name}`. Defects: {}", names())]
+#[error("unknown defect `{name}`. The closest is `{}`; `labrys-store defects` lists all", closest(name))]
 pub struct UnknownDefect {
     /// The requested name.
     pub name: String,
 }
 
-fn names() -> String {
-    Defect::ALL.iter().map(|defect| defect.name()).collect::<Vec<_>>().join(", ")
+fn closest(name: &str) -> &'static str {
+    let similarity = |known: &str| strsim::jaro_winkler(name, known);
+    let names = Defect::ALL.iter().map(|defect| defect.name());
+    names.max_by(|a, b| similarity(a).total_cmp(&similarity(b))).unwrap_or_default()
 }
 
 impl FromStr for Defect {

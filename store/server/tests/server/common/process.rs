@@ -60,7 +60,8 @@ impl Node {
 
     /// Starts the binary through the shell `script`, in which `"$@"` is the node's command line.
     pub fn start_in_shell(prefix: &[&str], script: &str, arguments: &[String]) -> Node {
-        let words = [prefix, &["sh", "-c", script, "sh", env!("CARGO_BIN_EXE_labrys-store-standalone")]].concat();
+        let words =
+            [prefix, &["sh", "-c", script, "sh", env!("CARGO_BIN_EXE_labrys-store-standalone")]].concat();
         let mut command = command(words[0]);
         command.args(&words[1..]).args(arguments);
         Node::spawn(command)
