@@ -1,4 +1,4 @@
-//! `labrys test` from end to end: a correct store is valid under faults, and the run directory has all that it promises.
+//! `labrys test` end to end: a correct store is valid under faults, and the run directory is complete.
 
 mod common;
 
@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use common::{Finished, INVALID, binary, finish, labrys, left_since, run, traces, verdict, whole_machine};
 use serde_json::Value;
 
-/// A test whose options are not drawn: partitions, pauses and kills of five nodes.
+/// A test with default options: partitions, pauses and kills on five nodes.
 const USUAL_TEST: &str = "test --swarm false --json";
 
 fn check_of<'a>(verdict: &'a Value, name: &str) -> &'a Value {
@@ -47,12 +47,12 @@ fn a_correct_store_is_valid_under_faults_and_the_run_directory_is_complete() {
         assert_eq!(check_of(&verdict, name)["validity"], "valid", "{name}");
     }
     let ends = check_of(&verdict, "no-crashes")["statistics"]["events"].as_u64().unwrap();
-    assert!(ends > 5, "five nodes end in the end, and some are killed before: {ends}");
+    assert!(ends > 5, "five nodes exit at the end, and some are killed earlier: {ends}");
     expect_effects(&run);
     assert_eq!(left_since(&before), Vec::<String>::new());
 }
 
-/// Each kind of fault has had an effect.
+/// Asserts that each kind of fault took effect.
 fn expect_effects(run: &Path) {
     let schedule = fs::read_to_string(run.join("schedule.jsonl")).unwrap();
     for kind in ["partition", "pause", "kill"] {
@@ -63,7 +63,7 @@ fn expect_effects(run: &Path) {
 }
 
 #[test]
-fn the_liveness_check_passes_on_a_correct_store_and_fails_with_a_defect_for_each_kind_of_node() {
+fn the_liveness_check_catches_a_defect_for_each_role() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
@@ -84,7 +84,7 @@ fn the_liveness_check_passes_on_a_correct_store_and_fails_with_a_defect_for_each
 }
 
 #[test]
-fn the_recorded_configuration_repeats_the_run_and_the_verdict_can_be_computed_again() {
+fn a_run_directory_can_be_repeated_and_rechecked() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let run = |arguments: &str| run(directory.path(), arguments).expect_code(0);
@@ -103,7 +103,7 @@ fn the_recorded_configuration_repeats_the_run_and_the_verdict_can_be_computed_ag
 }
 
 #[test]
-fn a_campaign_that_can_be_read_only_once_is_the_one_that_runs() {
+fn a_campaign_file_can_be_a_pipe() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let (reader, mut writer) = std::io::pipe().unwrap();
@@ -118,11 +118,11 @@ fn a_campaign_that_can_be_read_only_once_is_the_one_that_runs() {
 }
 
 #[test]
-fn a_run_that_fails_fast_stops_at_the_violation_that_it_names_and_records_that() {
+fn fail_fast_stops_at_the_first_violation_and_records_it() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
-    // Ten minutes that do not pass: any node answers reads, so the first seconds have a stale one. One key, so that there is one
-    // first violation to name.
+    // The run stops long before its time limit: any node answers reads, so a stale one occurs within seconds. With a single key, the first
+    // violation is unambiguous.
     let options = "--defect follower-read --fail-fast --time-limit 600s --nemesis none --key-count 1 --ops-per-key 1000000";
     let finished = run(directory.path(), &format!("{USUAL_TEST} {options}")).expect_code(INVALID);
     let run = finished.expect_words(&["stopped at the first violation: event "]).run_directory();
@@ -139,7 +139,7 @@ fn a_run_that_fails_fast_stops_at_the_violation_that_it_names_and_records_that()
     let named = stopped[0]["value"]["event"].as_u64().unwrap_or_else(|| panic!("{}", stopped[0]));
     assert!(ends.contains(&named), "the check of the whole history finds the same: {named} in {ends:?}");
 
-    // The next step begins with as much of the run as has happened.
+    // Shrinking starts from the part of the run that took place.
     let shrink = "shrink labrys-runs/latest --runs 2 --reproduction-seeds 3 --json";
     let shrunk = common::run(directory.path(), shrink).expect_code(0).expect_words(&[" of 3 fails"]).json();
     let stopped_s = stopped[0]["time_ns"].as_f64().unwrap() / 1e9;

@@ -1,5 +1,4 @@
-//! Runs one after the other under one parent: none leaves anything for the next, and neither the parent nor the harness of a run
-//! collects descriptors.
+//! A series of runs leaks nothing: no run leaves anything for the next, and neither the parent nor a harness accumulates descriptors.
 
 mod common;
 
@@ -11,23 +10,21 @@ use std::time::Duration;
 
 use common::{eventually, labrys, left_since, names_in, nothing, traces, whole_machine};
 
-/// Number and length of the runs, unless `LABRYS_CONSECUTIVE_RUNS` and `LABRYS_CONSECUTIVE_SECONDS` say otherwise: few, because all tests
-/// take their time. 24 runs of a minute each, with 360 steps of each kind a minute, are a day's plan.
+/// Small defaults, which `LABRYS_CONSECUTIVE_RUNS` and `LABRYS_CONSECUTIVE_SECONDS` override. 24 runs of a minute inject as many faults as a
+/// day at the usual rate.
 const RUNS: u64 = 3;
 const SECONDS: u64 = 6;
 
-/// Memory comes from the kernel in pages and from the allocator in arenas, not to the byte.
+/// Memory grows in pages and allocator arenas.
 const SLACK_KIB: u64 = 4 * 1024;
 
-/// Clients that connect again and an active nemesis have some descriptors more at one moment than at another. A leak with each fault
-/// comes to hundreds at the end of a minute.
+/// Reconnecting clients and an active nemesis make the count fluctuate. A leak per fault would reach hundreds within a minute.
 const SLACK_DESCRIPTORS: usize = 64;
 
-/// How often the harness is looked at.
-const BETWEEN_SAMPLES: Duration = Duration::from_millis(100);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 #[test]
-fn many_runs_one_after_the_other_leak_no_process_descriptor_mount_namespace_or_memory() {
+fn a_series_leaks_nothing() {
     let _machine = whole_machine();
     let number = |name, otherwise| {
         std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok()).unwrap_or(otherwise)
@@ -62,8 +59,8 @@ fn many_runs_one_after_the_other_leak_no_process_descriptor_mount_namespace_or_m
     let (seen, harnesses): (Vec<Sample>, Vec<Vec<Sample>>) = watcher.join().unwrap().into_iter().unzip();
     assert_eq!(status.code(), Some(0), "{all}");
     assert_eq!(seen.len() as u64, runs, "{all}");
-    assert!(seen.iter().all(Sample::is_of_a_process), "{seen:?}");
-    // From the second run on everything is there that the parent needs for itself.
+    assert!(seen.iter().all(Sample::is_alive), "{seen:?}");
+    // The parent has finished its own allocations by the second run.
     let settled = &seen[1.min(seen.len() - 1)..];
     for sample in settled {
         assert_eq!(sample.descriptors, settled[0].descriptors, "descriptors of the parent: {seen:?}");
@@ -79,7 +76,7 @@ fn many_runs_one_after_the_other_leak_no_process_descriptor_mount_namespace_or_m
     eventually(10, "nothing is left of any run", || nothing(left_since(&before)));
 }
 
-/// A process at a moment.
+/// A process's resource use at one moment.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     descriptors: usize,
@@ -94,8 +91,8 @@ impl Sample {
         Sample { descriptors: names_in(format!("/proc/{pid}/fd")).len(), resident_kib }
     }
 
-    /// A process that has ended has nothing.
-    fn is_of_a_process(&self) -> bool {
+    /// Returns false if the process had already exited.
+    fn is_alive(&self) -> bool {
         self.descriptors > 0 && self.resident_kib > 0
     }
 }
@@ -103,14 +100,14 @@ impl Sample {
 /// Samples each run until `finished` is closed. Returns the last sample of the parent and all samples of the harness, by run.
 fn watch_harnesses(parent: u32, finished: &mpsc::Receiver<()>) -> Vec<(Sample, Vec<Sample>)> {
     let mut runs: Vec<(u32, Vec<(Sample, Sample)>)> = Vec::new();
-    while finished.recv_timeout(BETWEEN_SAMPLES) == Err(mpsc::RecvTimeoutError::Timeout) {
+    while finished.recv_timeout(SAMPLE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
         // The process tree is: parent, supervisor, init, harness.
         let harness = first_child(parent).and_then(first_child).and_then(first_child).filter(is_harness);
         let Some(harness) = harness else { continue };
         // The parent comes first: if the harness is still alive afterwards, the parent was waiting for it.
         let samples = (Sample::of(parent), Sample::of(harness));
         match runs.last_mut() {
-            _ if !samples.1.is_of_a_process() => {}
+            _ if !samples.1.is_alive() => {}
             Some((pid, all)) if *pid == harness => all.push(samples),
             _ => runs.push((harness, vec![samples])),
         }

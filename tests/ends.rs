@@ -1,4 +1,4 @@
-//! Why a node ended: what its environment did to it is never a violation, and a crash always is one, also while it shuts down.
+//! Node exits: one caused by the environment is never a violation; a crash always is, even during shutdown.
 
 mod common;
 
@@ -12,7 +12,7 @@ use common::{
     whole_machine,
 };
 
-/// A program that does `body` in place of the store, whose own path is `$STORE`.
+/// Writes a shell script that replaces the store. `$STORE` is the real binary.
 fn store_that(directory: &Path, body: &str) -> PathBuf {
     let path = directory.join("store");
     let script = format!("#!/bin/sh\nSTORE={}\n{body}\n", binary("labrys-store").display());
@@ -21,7 +21,7 @@ fn store_that(directory: &Path, body: &str) -> PathBuf {
     path
 }
 
-/// Node 1 has a disk of its own, which is full after about a thousand writes.
+/// Gives node 1 a disk that fills up after about a thousand writes.
 const SMALL_DISK: &str = r#"
 case " $* " in *" --id 1 "*)
     for argument in "$@"; do
@@ -67,7 +67,7 @@ fn a_kill_from_outside_is_an_environment_failure_that_names_the_signal() {
 fn a_store_that_fails_while_it_shuts_down_is_found() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
-    // The store ends with 9 after a panic.
+    // The store exits with 9 after a panic.
     let body = r#"trap 'kill -KILL $store; exit 9' TERM; "$STORE" "$@" & store=$!; wait $store"#;
     let store = store_that(directory.path(), body);
     let arguments = "test --swarm false --nodes 1 --time-limit 1s --nemesis none --json";

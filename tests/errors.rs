@@ -10,7 +10,7 @@ use std::process::Command;
 use common::{ENVIRONMENT, UNKNOWN, USAGE, binary, finish, labrys, names_in, run, whole_machine};
 
 #[test]
-fn values_that_make_no_sense_are_wrong_usage_and_the_error_says_what_would_be_right() {
+fn invalid_values_are_usage_errors_with_a_suggestion() {
     let directory = tempfile::tempdir().unwrap();
     for (option, words) in [
         ("--nodez 3", ["--nodez", "--nodes"]),
@@ -40,7 +40,7 @@ fn values_that_make_no_sense_are_wrong_usage_and_the_error_says_what_would_be_ri
     run(directory.path(), "shrink .").expect_one_clear_error(USAGE, &["`redis`", "test.toml --repeat 5"]);
 }
 
-/// A program that prints an error and fails.
+/// Writes a program that prints an error and fails.
 fn write_failing(path: &Path, error: &str) {
     fs::write(path, format!("#!/bin/sh\necho '{error}' >&2\nexit 3\n")).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
@@ -80,7 +80,7 @@ fn the_doctor_reports_iptables_as_missing_if_any_program_of_a_partition_fails() 
 }
 
 #[test]
-fn seeds_draw_network_faults_where_the_doctor_finds_what_they_need_and_say_so_if_not() {
+fn random_network_faults_depend_on_their_prerequisites() {
     const LEFT_OUT: &str = "network faults are not available on this machine";
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
@@ -98,7 +98,7 @@ fn seeds_draw_network_faults_where_the_doctor_finds_what_they_need_and_say_so_if
     assert!(printed.contains(LEFT_OUT) && !printed.contains("--inbound-cut "), "{printed}");
 }
 
-/// Runs a script in a user namespace of its own, which makes it work without root, too.
+/// Runs a script in its own user namespace, so that it works without root.
 fn run_unshared(directory: &Path, script: &str) -> common::Finished {
     let mut command = Command::new("unshare");
     command.args(["--user", "--map-root-user", "--mount", "sh", "-c", script]).current_dir(directory);
@@ -120,7 +120,7 @@ fn a_full_disk_is_an_environment_failure() {
 #[test]
 fn without_user_namespaces_the_error_says_how_to_allow_them() {
     let directory = tempfile::tempdir().unwrap();
-    // The limit is set to none, and all capabilities are given up.
+    // Forbids user namespaces and drops all capabilities.
     let script = format!(
         "echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --bounding-set=-all --inh-caps=-all --no-new-privs \
          {} test --time-limit 5s",

@@ -13,7 +13,7 @@ use labrys_seed::Seed;
 use serde_json::Value;
 use tokio_stream::StreamExt as _;
 
-/// Two campaigns that differ in a defect, which each of their runs shows.
+/// Two campaigns that differ only in a defect, which every run exposes.
 const GATE: &str = r#"
 budget = "10m"
 test-count = 3
@@ -35,7 +35,7 @@ nemesis = ["none"]
 defect = ["follower-acks-before-fsync"]
 "#;
 
-/// The summary of `labrys gate` or `labrys gate merge`, which must end with this exit code.
+/// Runs a gate command, asserts its exit code, and returns its summary.
 fn summary(directory: &Path, code: i32, arguments: &str) -> Value {
     let mut command = labrys(directory, &format!("{arguments} --json"));
     // Only a campaign with real nodes needs it.
@@ -47,7 +47,7 @@ fn gate(directory: &Path, code: i32, options: &str) -> Value {
     summary(directory, code, &format!("gate gate.toml --seed 1 {options}"))
 }
 
-/// Makes the failures of a summary known until a day.
+/// Records the failures of `summary` as known findings.
 fn write_findings(directory: &Path, summary: &Value, expires: &str) {
     let signatures = summary["failures"].as_object().unwrap().keys();
     let finding = |signature: &String| {
@@ -88,7 +88,7 @@ fn a_new_failure_is_red_a_known_one_is_counted_and_an_expired_one_is_red_again()
 }
 
 #[test]
-fn shards_come_to_the_same_as_the_whole_and_a_missing_one_is_named() {
+fn merged_shards_equal_the_whole_and_a_missing_one_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     fs::write(directory.join("gate.toml"), GATE.replace("shrink-runs = 10", "shrink-runs = 0")).unwrap();
@@ -104,7 +104,7 @@ fn shards_come_to_the_same_as_the_whole_and_a_missing_one_is_named() {
 }
 
 #[test]
-fn an_environment_that_fails_ends_the_campaign_and_has_its_own_exit_code() {
+fn a_broken_environment_stops_the_campaign_with_255() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("gate.toml"), "budget = '10m'\n[campaigns.real]\nnodes = 1").unwrap();
     let summary = gate(directory.path(), ENVIRONMENT, "");
@@ -112,7 +112,7 @@ fn an_environment_that_fails_ends_the_campaign_and_has_its_own_exit_code() {
     assert_eq!(summary["campaigns"]["real"]["runs"], 3, "{summary}");
 }
 
-/// Starts the server, with the data that it has in `directory`.
+/// Starts a NATS server with its data in `directory`.
 fn start_nats(directory: &Path, port: u16) -> Process {
     let mut command = Command::new("nats-server");
     // Debian installs it in /usr/sbin, which an ordinary user's `PATH` lacks.
@@ -124,13 +124,13 @@ fn start_nats(directory: &Path, port: u16) -> Process {
     server
 }
 
-/// Starts `labrys ARGUMENTS`, which prints to the file `log`.
+/// Starts `labrys ARGUMENTS` with standard error in `log`.
 fn start(directory: &Path, arguments: &str, log: &Path) -> Process {
     let mut command = labrys(directory, arguments);
     Process(command.stdout(Stdio::null()).stderr(fs::File::create(log).unwrap()).spawn().unwrap())
 }
 
-/// The `gate.json` in a directory, without the day, and without the names of run directories, which have the time.
+/// Reads `gate.json` without the fields that depend on the time: the day and the run directories.
 fn results_in(directory: &Path) -> Value {
     let text = fs::read_to_string(directory.join("gate.json")).unwrap();
     let mut results: Value = serde_json::from_str(&text).unwrap();
@@ -145,7 +145,7 @@ fn results_in(directory: &Path) -> Value {
 
 const WORKERS: usize = 4;
 
-/// The numbers of results after which a process is killed: two of the workers, and the server (`None`), in any order.
+/// Returns after how many results to kill each of two workers and the server (`None`), in random order.
 fn kills(seed: Seed) -> Vec<(usize, Option<usize>)> {
     let draw = |index: u64, below: usize| (seed.fork_index(index).0 % below as u64) as usize;
     let mut moments = [0, 1, 2].map(|index| 1 + draw(index, 150));

@@ -48,9 +48,10 @@ fn an_interrupted_real_run_is_unknown_and_stays_so_when_it_is_checked_again() {
         let reason = format!("interrupted by SIG{signal}");
         interrupt(child, signal).expect_code(UNKNOWN).expect_words(&[&reason]);
         assert_eq!(verdict(&directory.path().join("labrys-runs/latest"))["validity"], "unknown");
+        // A series stops its runs with SIGTERM, whichever signal it received.
         run(directory.path(), "check labrys-runs/latest/history.jsonl")
             .expect_code(UNKNOWN)
-            .expect_words(&[&reason]);
+            .expect_words(&["interrupted by SIGTERM"]);
         assert_eq!(processes_in(directory.path()), Vec::<String>::new());
     }
 }
@@ -107,7 +108,7 @@ fn a_signal_to_a_gate_ends_its_children() {
         let finished = interrupt(child, signal);
         if signal == "TERM" {
             finished.expect_code(UNKNOWN).expect_words(&["interrupted by SIGTERM"]);
-            run(directory.path(), "merge labrys-runs").expect_code(UNKNOWN);
+            run(directory.path(), "gate merge labrys-runs").expect_code(UNKNOWN);
         }
         eventually(30, "the run has ended", || nothing(processes_in(directory.path())));
     }

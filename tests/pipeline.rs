@@ -1,5 +1,4 @@
-//! What a CI pipeline gets: files with the results, annotations on GitHub, a documented verdict, and the programs. `docs/ci.md` is the page
-//! about it.
+//! Results for CI: files, GitHub annotations, the action and releases. See `docs/ci.md`.
 
 mod common;
 
@@ -59,10 +58,10 @@ fn several_files_are_several_suites_in_every_format() {
 }
 
 #[test]
-fn a_file_that_cannot_be_written_prevents_no_other_and_hides_no_violation() {
+fn an_unwritable_file_blocks_no_other_file_and_hides_no_violation() {
     let directory = tempfile::tempdir().unwrap();
     write_histories(directory.path());
-    // Below a file, there are no others.
+    // A path below a regular file cannot be created.
     let files = "--junit valid.csv/junit.xml --sarif valid.csv/labrys.sarif --markdown results.md";
     for (history, code) in [("valid.csv", ENVIRONMENT), ("invalid.csv", INVALID)] {
         run(directory.path(), &format!("check {history} {files}"))
@@ -95,7 +94,7 @@ fn github_gets_annotations_and_a_summary_and_nothing_else_changes() {
 }
 
 #[test]
-fn results_come_out_of_the_namespaces_for_every_run_and_for_a_failure() {
+fn junit_has_every_real_run_and_environment_failures() {
     let _machine = whole_machine();
     let directory = tempfile::tempdir().unwrap();
     let options =
@@ -264,7 +263,7 @@ fn the_program_accepts_every_command_of_the_page_about_pipelines() {
 
 const RELEASE: &str = ".github/workflows/release.yml";
 
-/// The script of a step in a workflow or an action, as GitHub runs it.
+/// Returns the script of a workflow step, set up as GitHub runs it.
 fn step(file: &str, name: &str) -> Command {
     let text = fs::read_to_string(root().join(file)).unwrap();
     let (_, rest) = text.split_once(&format!("- name: {name}\n")).expect(name);
@@ -298,7 +297,7 @@ fn the_action_takes_the_programs_of_a_release_and_builds_them_if_there_is_none()
         fs::write(&file, text).unwrap();
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     };
-    // In place of GitHub, Rust and the programs, which would take minutes.
+    // Stand-ins for GitHub, Rust and the binaries, which would take minutes.
     write("target/TARGET/dist/labrys", "released");
     write("target/TARGET/dist/labrys-store", "released");
     write("bin/rustup", "#!/bin/sh");

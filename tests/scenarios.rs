@@ -1,4 +1,4 @@
-//! `labrys scenario`, from a directory in which there is nothing; and what the documentation says of it.
+//! `labrys scenario`, and its documentation.
 
 mod common;
 
@@ -18,7 +18,7 @@ fn listed(directory: &Path) -> Vec<Value> {
 }
 
 #[test]
-fn the_list_is_in_the_program_and_an_unknown_name_is_answered_with_it() {
+fn scenarios_are_built_in_and_listed() {
     let directory = tempfile::tempdir().unwrap();
     let listed = listed(directory.path());
     let names: Vec<&str> = listed.iter().map(|known| known["name"].as_str().unwrap()).collect();
@@ -42,7 +42,7 @@ fn the_exit_code_of_a_scenario_is_that_of_its_verdict_and_it_leaves_a_picture() 
 }
 
 #[test]
-fn exploring_says_how_much_there_is_and_draws_the_way_to_a_violation() {
+fn explore_counts_states_and_draws_a_violation() {
     let directory = tempfile::tempdir().unwrap();
     let explore = |arguments: &str| scenario(directory.path(), &format!("explore {arguments}"));
     explore("--nodes 2").expect_code(0).expect_words(&["every state within these bounds was checked"]);
@@ -56,7 +56,7 @@ fn exploring_says_how_much_there_is_and_draws_the_way_to_a_violation() {
 }
 
 #[test]
-fn a_file_of_ones_own_is_run_and_an_impossible_step_is_refused() {
+fn a_scenario_file_runs_and_an_invalid_step_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let run = |script: &str| {
         let head = "name = \"mine\"\ntitle = \"mine\"\nexpected = \"valid\"\nexplanation = []\n";
@@ -72,7 +72,7 @@ fn a_file_of_ones_own_is_run_and_an_impossible_step_is_refused() {
 }
 
 #[test]
-fn the_pictures_of_the_documentation_are_those_that_the_command_draws_today() {
+fn the_exploration_picture_in_the_docs_is_up_to_date() {
     let directory = tempfile::tempdir().unwrap();
     let images = root().join("docs/images");
     let same = |drawn: &str, committed: &Path, command: &str| {

@@ -1,4 +1,4 @@
-//! What a package installs beside the programs: completions and manual pages.
+//! Shell completions and manual pages.
 
 mod common;
 

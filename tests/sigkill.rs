@@ -1,4 +1,4 @@
-//! SIGKILL of any of Labrys's own processes at random moments: nothing is left behind, and what was recorded can be checked.
+//! SIGKILL of any Labrys process at a random moment leaves nothing behind, and the recorded history can still be checked.
 
 mod common;
 
@@ -13,27 +13,27 @@ use common::{
 };
 use labrys_seed::Seed;
 
-/// So many random moments; the seed is printed by the assertion that fails.
+/// Number of kills. A failing assertion prints the seed.
 const MOMENTS: u64 = 10;
 const LONGEST_MS: u64 = 6_000;
 
 /// The process that is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
-    /// What the user started.
+    /// The process that the user started.
     Supervisor,
-    /// PID 1 inside.
+    /// PID 1 of the namespaces.
     Init,
-    /// Where everything happens.
+    /// The process that performs the run.
     Harness,
-    /// What has injected the faults.
+    /// The process that injects the faults.
     Nemesis,
 }
 
 const VICTIMS: [Victim; 4] = [Victim::Supervisor, Victim::Init, Victim::Harness, Victim::Nemesis];
 
 #[test]
-fn sigkill_of_any_part_at_ten_random_moments_leaves_nothing_behind_and_the_recorded_history_can_be_checked() {
+fn sigkill_at_random_moments_leaves_nothing_behind() {
     let _machine = whole_machine();
     let seed =
         std::env::var("LABRYS_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(20_261_121);
@@ -46,11 +46,11 @@ fn sigkill_of_any_part_at_ten_random_moments_leaves_nothing_behind_and_the_recor
     assert!(checked >= MOMENTS / 3, "only {checked} of {MOMENTS} runs had recorded anything: seed {seed}");
 }
 
-/// Kills a part of a run at a moment after it has started; whether the run had recorded any operation.
+/// Kills `victim` some time after it has started. Returns whether the run had recorded an operation.
 fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     let directory = tempfile::tempdir().unwrap();
     let before = traces();
-    // A run whose nemesis is killed goes on to its end.
+    // A run continues to its end if its nemesis is killed.
     let time_limit = if victim == Victim::Nemesis { "8s" } else { "60s" };
     let arguments = format!("test --swarm false --time-limit {time_limit} --nemesis-interval 500ms");
     let stderr_file = directory.path().join("stderr");
@@ -61,7 +61,7 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
     let running =
         || eventually(60, &format!("{victim:?} runs, {case}"), || find(victim, &child).ok_or("not yet"));
     running();
-    // Not a wait for a condition: the moment itself is what is random here.
+    // This sleep is the random moment, not a wait for a condition.
     std::thread::sleep(after);
     // During the set-up, a short-lived child can look like the victim until it executes its program.
     let pid = running();
@@ -87,11 +87,11 @@ fn find(victim: Victim, supervisor: &Child) -> Option<String> {
     }
 }
 
-/// The child of a process whose first argument is this.
+/// Finds the child of `parent` whose first argument is `argument`.
 fn child_of(parent: &str, argument: &str) -> Option<String> {
     let is_child = |pid: &String| {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // Behind the name in brackets: the state, and then the parent.
+        // The state and the parent follow the name in parentheses.
         let is_of_parent =
             stat.rsplit_once(')').and_then(|(_, rest)| rest.split_ascii_whitespace().nth(1)) == Some(parent);
         let command = || fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -106,7 +106,7 @@ fn check_what_was_recorded(directory: &Path, case: &str) -> bool {
     let has_recorded = text.contains(r#""kind":"ok""#);
     let checked = run(directory, "check labrys-runs/latest/history.jsonl --model cas-register");
     assert_eq!(checked.code, Some(UNKNOWN), "{case}: {checked:?}");
-    // There was no verdict, and the report comes to one.
+    // The run wrote no verdict, so `labrys report` computes one.
     let report = run(directory, "report labrys-runs/latest");
     assert!(report.code == Some(UNKNOWN) && latest.join("report/index.html").is_file(), "{case}: {report:?}");
     let heal = run(directory, "heal labrys-runs/latest");

@@ -1,4 +1,4 @@
-//! The simulator from outside: a seed always gives the same bytes, a broken store is found, exit codes are as documented.
+//! `labrys sim` end to end: a seed always gives the same bytes, defects are found, and exit codes are as documented.
 
 mod common;
 
@@ -22,7 +22,7 @@ fn latest(directory: &Path, file: &str) -> String {
 }
 
 #[test]
-fn a_seed_is_the_same_history_byte_for_byte_whatever_is_logged() {
+fn a_seed_gives_the_same_history_at_any_log_level() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let history = |log: &str| {
@@ -32,7 +32,7 @@ fn a_seed_is_the_same_history_byte_for_byte_whatever_is_logged() {
     let first = history("off");
     assert!(first.lines().count() > 200, "too little happens to mean anything");
     assert!(first == history("trace"), "the histories differ");
-    // The test command with the file that the run left is the same run again.
+    // `labrys test` repeats the run from its recorded file.
     run(directory, "test runs/latest/test.toml").expect_code(0);
     assert!(first == latest(directory, "history.jsonl"), "the repetition differs");
     assert!(
@@ -41,7 +41,7 @@ fn a_seed_is_the_same_history_byte_for_byte_whatever_is_logged() {
 }
 
 #[test]
-fn what_a_seed_draws_is_printed_and_the_recorded_file_has_all_of_it() {
+fn randomized_options_are_printed_and_recorded() {
     let directory = tempfile::tempdir().unwrap();
     let run = |arguments: &str| {
         let finished = run(directory.path(), arguments).expect_code(0);
@@ -55,7 +55,7 @@ fn what_a_seed_draws_is_printed_and_the_recorded_file_has_all_of_it() {
 }
 
 #[test]
-fn clients_see_a_lease_end_early_under_the_faults_that_seeds_draw() {
+fn random_faults_expose_an_early_lease_expiry_to_clients() {
     let directory = tempfile::tempdir().unwrap();
     let leases = "sim --workload lease --checks black-box --seed 1 --test-count 5 --out runs";
     run(directory.path(), leases).expect_code(0);
@@ -65,13 +65,13 @@ fn clients_see_a_lease_end_early_under_the_faults_that_seeds_draw() {
 }
 
 #[test]
-fn the_options_beside_the_report_repeat_each_of_many_seeds() {
+fn the_campaign_file_of_a_series_repeats_any_seed() {
     let directory = tempfile::tempdir().unwrap();
     let run = |arguments: &str| {
         run(directory.path(), arguments).expect_code(INVALID);
         latest(directory.path(), "test.toml")
     };
-    // Every run shows it.
+    // Every run exposes this defect.
     let defective = "--time-limit 2s --defect follower-acks-before-fsync --out runs";
     let first = run(&format!("sim --test-count 3 --keep-going {defective}"));
     let third = run("sim runs/latest/campaign.toml --seed 3");
@@ -97,7 +97,7 @@ fn a_campaign_file_gives_the_same_run_to_every_command() {
 }
 
 #[test]
-fn many_seeds_come_to_the_same_however_many_run_at_a_time() {
+fn results_do_not_depend_on_the_number_of_jobs() {
     let directory = tempfile::tempdir().unwrap();
     let report = |jobs: u64| {
         let options = format!("--test-count 12 --json --keep-going --defect quorum-off-by-one --jobs {jobs}");
@@ -176,7 +176,7 @@ fn simulator_commands_hide_and_reject_options_for_real_nodes() {
     }
 }
 
-/// The faults of a run, as recorded.
+/// Returns the faults that the latest run recorded.
 fn injected(directory: &Path) -> Vec<Value> {
     let text = latest(directory, "schedule.jsonl");
     text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["resolved"].clone()).collect()
@@ -203,7 +203,7 @@ fn faults_on_real_nodes_can_be_replayed_in_the_simulator_and_the_other_way_round
     let real = replay("test", "simulated.jsonl", "real.jsonl");
     assert_eq!(real, simulated, "which node a symbolic target meant is replayed, too");
     assert_eq!(replay("sim", "real.jsonl", "again.jsonl"), simulated);
-    // The run directory says what was replayed, so that the run can be repeated without the file.
+    // The run directory records the replayed faults, so the run can be repeated without the file.
     run(directory, "test runs/latest/test.toml").expect_code(0);
     assert_eq!(injected(directory), simulated);
 }

@@ -1,5 +1,5 @@
-//! The testbed `ssh` against five real `sshd`s, each in namespaces that are a machine of their own: a whole campaign, and every way in which it
-//! can be interrupted, after which `labrys heal` leaves every machine clean.
+//! The ssh testbed against five real `sshd`s, each in its own namespaces: a full run, and every kind of interruption, after which `labrys heal`
+//! must leave all machines clean.
 //!
 //! Needs root, for the namespaces, and `sshd` (`cargo xtask setup` installs openssh-server where nothing would start it).
 
@@ -17,14 +17,14 @@ use serde_json::Value;
 const SSHD: &str = "/usr/sbin/sshd";
 const COUNT: usize = 5;
 
-/// A test on the machines, whose options are not drawn.
+/// A test on the machines, with default options.
 const TEST: &str = "test --swarm false --testbed ssh --hosts hosts.toml";
 
-/// Five machines and the one that reaches them; all end when this is dropped.
+/// Five machines and a control machine. All are killed on drop.
 struct Machines {
     directory: tempfile::TempDir,
     keeper: Child,
-    /// The first process of the namespaces, by its number here.
+    /// The PID, as seen from here, of the first process in the namespaces.
     inside: String,
 }
 
@@ -52,7 +52,7 @@ impl Machines {
             inventory.push_str(&format!("[[hosts]]\nname = \"n{number}\"\naddress = \"10.9.0.{number}\"\n"));
         }
         machines.write("hosts.toml", &inventory);
-        // What is sent five times is to be small.
+        // The binaries are uploaded five times, so strip them.
         for program in ["labrys", "labrys-store"] {
             let copy = machines.path(program);
             let stripped = Command::new("strip").arg("-o").args([&copy, &binary(program)]).status();
@@ -80,7 +80,7 @@ impl Machines {
         self.path("machine").display().to_string()
     }
 
-    /// A command on the machine that reaches the others.
+    /// Returns a command that runs on the control machine.
     fn inside(&self, program: &str, args: &[&str]) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.inside, "--mount", "--net", "--pid", "--", "env", "-C"]);
@@ -97,7 +97,7 @@ impl Machines {
         finish(&mut self.labrys(arguments))
     }
 
-    /// What a script prints on a machine.
+    /// Runs a script on a machine.
     fn on(&self, number: usize, script: &str) -> Finished {
         let key = self.path("user").display().to_string();
         let known = format!("UserKnownHostsFile={}", self.path("known_hosts").display());
@@ -105,7 +105,7 @@ impl Machines {
         finish(&mut self.inside("ssh", &["-n", "-i", &key, "-o", &known, &target, script]))
     }
 
-    /// Everything of Labrys on the machines but its programs and directories: processes, rules, mounts, control groups.
+    /// Lists what Labrys has left on the machines, apart from files: processes, rules, mounts and control groups.
     fn traces(&self, numbers: impl IntoIterator<Item = usize>) -> String {
         let script = format!(
             "iptables-save | grep LABRYS; ip6tables-save | grep LABRYS; grep '{0}/' /proc/mounts; \
@@ -117,11 +117,11 @@ impl Machines {
     }
 
     fn expect_clean(&self, case: &str) {
-        // An agent reports that all is undone, and exits then.
+        // An agent exits only after it has reported that everything is undone.
         eventually(30, &format!("nothing is left behind: {case}"), || nothing(self.traces(1..=COUNT)));
     }
 
-    /// A run with faults of every kind that stay, once they all are there.
+    /// Starts a run with lasting faults of every kind, and waits until all are applied.
     fn run_with_faults(&self, case: &str) -> Run {
         self.write("faults.toml", FAULTS);
         let mut command =
@@ -148,7 +148,7 @@ fn children_of(pid: u32) -> String {
     fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap().trim().to_owned()
 }
 
-/// How many faults of a kind took effect in a run.
+/// Counts the faults of a kind that took effect.
 fn effective(run: &Path, kind: &str) -> usize {
     let schedule = fs::read_to_string(run.join("schedule.jsonl")).unwrap();
     let faults = schedule.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -162,7 +162,7 @@ fn expect_effects(run: &Path, kinds: &[&str]) {
     }
 }
 
-/// One of each kind, on nodes of their own, from the second second on.
+/// One fault of each kind, on separate nodes, starting after one second.
 const FAULTS: &str = "faults = [
   { at-ms = 1000, duration-ms = 60000, kind = \"partition\", shape = { links = [{ from = \"n1\", to = \"n2\" }] } },
   { at-ms = 1100, duration-ms = 60000, kind = \"pause\", target = { named = [\"n3\"] } },
@@ -171,8 +171,8 @@ const FAULTS: &str = "faults = [
 ]
 ";
 
-/// Nodes that start again, one at a time and never the leader, so that nothing acknowledged is lost; then processes that lack a
-/// resource, a command and a failpoint, on nodes of their own.
+/// First restarts, one at a time and never of the leader, so that no acknowledged write is lost. Then resource faults, a command and a
+/// failpoint on separate nodes.
 const FAULTS_OF_PROCESSES: &str = "faults = [
   { at-ms = 1000, duration-ms = 1500, kind = \"restart\", target = \"one of followers\", data = \"empty\" },
   { at-ms = 4500, duration-ms = 1500, kind = \"restart\", target = \"one of followers\", data = \"stale\" },
@@ -187,7 +187,7 @@ const FAULTS_OF_PROCESSES: &str = "faults = [
 /// A running test; killed when dropped.
 struct Run {
     supervisor: Child,
-    /// Its run directory, seen from that of the machines.
+    /// Its run directory, relative to that of the machines.
     directory: String,
 }
 
@@ -210,14 +210,14 @@ impl Drop for Run {
 
 #[requires("root", "sshd")]
 #[test]
-fn a_campaign_by_one_command_survives_lost_connections_and_leaves_logs_and_nothing_else() {
+fn a_run_survives_lost_connections_and_collects_logs() {
     let _machine = whole_machine();
     let machines = Machines::start();
     let doctor = machines.run("doctor --hosts hosts.toml").expect_code(0);
     assert_eq!(doctor.stdout.matches(": ssh: connected to 10.9.0.").count(), COUNT, "{doctor:?}");
-    // With disks that can fail, if there can be such.
+    // Adds disk faults if FUSE is available.
     let disk = if Path::new("/dev/fuse").exists() { ",disk" } else { "" };
-    // More clock faults than others: on a node that is paused, they have no effect.
+    // Clock faults are more frequent, because they have no effect on a paused node.
     let options = "--nemesis-interval 3s --time-limit 15s --rate 200 --seed 7 --json";
     let mut campaign =
         machines.labrys(&format!("{TEST} {options} --nemesis partition,pause,kill,clock=1s{disk}"));
@@ -243,7 +243,7 @@ fn a_campaign_by_one_command_survives_lost_connections_and_leaves_logs_and_nothi
     machines.expect_clean("a whole campaign");
     let directories = machines.on(1, &format!("ls {0} {0}/runs", machines.directory()));
     assert!(directories.stdout.contains("bin") && !directories.stdout.contains("n1"), "{directories:?}");
-    // Of that directory alone: a program's name has its checksum, which may begin with a 7, too.
+    // Lists only this directory: a binary's name contains its checksum, which may also start with 7.
     let runs = machines.on(1, &format!("ls {}/runs", machines.directory()));
     assert!(!runs.stdout.contains("-7"), "the run's directory is still there: {runs:?}");
     let healed = machines.run("heal labrys-runs/latest").expect_code(0);
@@ -270,7 +270,7 @@ fn resource_faults_and_restarts_on_machines_leave_nothing_behind() {
 fn nodes_on_machines_get_the_files_of_their_description() {
     let _machine = whole_machine();
     let machines = Machines::start();
-    // Its server is a file beside its description.
+    // The server is a file next to the description.
     let options = "--system example --nodes 1 --nemesis none --time-limit 2s --json";
     let run = machines.run(&format!("{TEST} {options}")).expect_code(0).run_directory();
     let files = names_in(run.join("nodes/n1"));
@@ -283,10 +283,10 @@ fn nodes_on_machines_get_the_files_of_their_description() {
 
 #[requires("root", "sshd")]
 #[test]
-fn a_running_cluster_has_the_faults_that_its_file_allows_and_stays() {
+fn an_attached_cluster_gets_only_allowed_faults_and_survives() {
     let _machine = whole_machine();
     let machines = Machines::start();
-    // Without Labrys. `/run/store.pid` has the number of the process, and `/run/start.sh` starts it again.
+    // Starts the cluster without Labrys. `/run/store.pid` holds a node's PID, and `/run/start.sh` restarts it.
     let peers: Vec<String> = (1..=COUNT).map(|number| format!("{number}=10.9.0.{number}:7000")).collect();
     let (store, peers) = (machines.path("labrys-store").display().to_string(), peers.join(","));
     for number in 1..=COUNT {
@@ -325,7 +325,7 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
         machines.expect_clean(case);
         let again = machines.run(&command).expect_code(0);
         assert_eq!(again.stdout.matches(": clean").count(), COUNT, "{case}: {again:?}");
-        // A full disk has no room for the note that something is undone, which is then done once more.
+        // A full disk has no room to record an undo, so the undo is repeated.
         assert!(case == "disk-full" || !again.stdout.contains("undone"), "{case}: {again:?}");
     };
 
@@ -369,7 +369,7 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
         }
     };
     switch("down");
-    // The machines cannot be reached: their agents heal them. Seen from inside, by the namespaces themselves.
+    // The agents heal the unreachable machines. This is observed through the namespaces instead of ssh.
     eventually(60, "the agents have healed and exited", || {
         nothing(finish(&mut machines.inside("pgrep", &["-f", "agent serve"])).stdout)
     });
@@ -384,13 +384,13 @@ fn heal_cleans_every_machine_after_any_interruption_of_a_run() {
     heal(&run, case);
 }
 
-/// A pause that is to last for much longer than the agent that makes it.
+/// A pause that outlasts the agent that applies it.
 const LONG_PAUSE: &str =
     "faults = [{ at-ms = 1000, duration-ms = 12000, kind = \"pause\", target = { named = [\"n3\"] } }]\n";
 
 #[requires("root", "sshd")]
 #[test]
-fn a_fault_that_ends_with_its_agent_says_so_in_the_schedule_and_the_run_goes_on() {
+fn a_fault_whose_agent_dies_is_recorded_as_ended_early() {
     let _machine = whole_machine();
     let machines = Machines::start();
     machines.write("pause.toml", LONG_PAUSE);
@@ -426,7 +426,7 @@ fn an_unusable_machine_is_reported_with_the_fix() {
     machines.write("known_hosts", &known.collect::<String>());
     let inventory = machines.read("hosts.toml").replace("10.9.0.4", "10.9.0.99");
     machines.write("hosts.toml", &inventory);
-    // The second one is only examined: no test changes a clock.
+    // This inventory is only examined; no test changes a real clock.
     machines.write("clocks.toml", &format!("real-clock = true\n{inventory}"));
     let refused = machines.run(TEST).expect_code(ENVIRONMENT).expect_words(&[
         "n3: the host key of 10.9.0.3 is not known. Add it with `ssh-keyscan",
@@ -443,6 +443,6 @@ fn an_unusable_machine_is_reported_with_the_fix() {
         let probe = probes().find(|probe| probe["name"] == "n1: real-clock").unwrap();
         assert!(probe["status"] == "ok" && probe["detail"].as_str().unwrap().contains(clock), "{probe}");
     }
-    // Those that could be used were left as they were found.
+    // The usable machines were left unchanged.
     eventually(30, "no agent is left", || nothing(machines.traces([1, 2, 5])));
 }

@@ -1,4 +1,4 @@
-//! Systems that are not ours: descriptions, clients in several languages, and what is said when one does not work.
+//! Other systems under test: descriptions, clients in several languages, and the errors when they do not work.
 
 mod common;
 
@@ -11,17 +11,17 @@ use labrys_prerequisites::requires;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A directory with a copy of the example, `my-db`.
+/// Returns a directory with a copy of the example system in `my-db`.
 fn example() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     run(directory.path(), "system new my-db").expect_code(0);
     directory
 }
 
-/// `labrys system check my-db`, whose steps must include these.
+/// Runs `labrys system check my-db`, and asserts that its output includes `steps`.
 fn check(directory: &Path, code: i32, options: &[&str], steps: &[&str]) {
     let mut check = labrys(directory, "system check my-db");
-    // What is kept of a check that fails goes with the directory.
+    // The logs of a failed check are removed with the directory.
     finish(check.args(options).env("TMPDIR", directory)).expect_code(code).expect_words(steps);
 }
 
@@ -73,7 +73,7 @@ fn a_kill_reaches_a_server_that_has_detached_from_the_start_command() {
     assert!(!printed.contains("could not apply"), "{printed}");
 }
 
-/// A short run of the example whose client is `script`, which lets no operation succeed. It must say these words.
+/// Runs the example with `script` as its client, which lets no operation succeed, and asserts that the output has `words`.
 fn run_with_client(directory: &Path, script: &str, options: &str, words: &[&str]) {
     fs::write(directory.join("my-db/script.sh"), script).unwrap();
     let file = directory.join("my-db/system.toml");
@@ -86,7 +86,7 @@ fn run_with_client(directory: &Path, script: &str, options: &str, words: &[&str]
 
 #[requires("python3")]
 #[test]
-fn no_operation_of_a_run_is_the_first_of_its_client_program() {
+fn client_programs_are_warmed_up_before_the_run() {
     let directory = example();
     let counts = r#"while read -r _; do n=$((n+1)); echo "{\"type\":\"fail\",\"error\":\"line $n.\"}"; done"#;
     run_with_client(
@@ -187,7 +187,7 @@ fn a_mistake_in_a_client_is_reported_with_its_step_and_its_error() {
 
 #[requires("python3")]
 #[test]
-fn the_command_for_readiness_starts_where_clients_do_and_fails_at_once_without_its_script() {
+fn the_ready_command_runs_in_the_system_directory_and_fails_fast() {
     let directory = example();
     let file = directory.path().join("my-db/system.toml");
     let description = fs::read_to_string(&file).unwrap();
@@ -195,7 +195,7 @@ fn the_command_for_readiness_starts_where_clients_do_and_fails_at_once_without_i
     fs::write(&file, format!("ready = [\"python3\", \"-c\", \"{connects}\"]\n{description}")).unwrap();
     check(directory.path(), 0, &[], &ALL_STEPS);
     fs::write(&file, format!("ready = ['python3', 'ready.py']\n{description}")).unwrap();
-    // After more attempts, the error would be that the system was not ready after ten minutes.
+    // With retries, the error would instead be a timeout after ten minutes.
     let steps =
         ["FAILED   start the nodes: n1: `python3 ready.py` failed", "can't open file", "Change this command"];
     check(directory.path(), ENVIRONMENT, &["--recovery-timeout", "600s"], &steps);
@@ -216,9 +216,9 @@ fn a_system_that_does_not_start_is_reported_with_its_command_and_its_last_lines(
 
 #[requires("python3")]
 #[test]
-fn a_running_cluster_is_tested_beside_the_data_that_it_has_and_stays() {
+fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     let directory = example();
-    // The values that the server keeps, one line for each write. A test would begin with the key 0 if the cluster were its own.
+    // The server appends one line per write. In a cluster of its own, Labrys would start with key 0.
     let values = directory.path().join("values");
     let own = "{\"/0\": 7}\n";
     fs::write(&values, own).unwrap();

@@ -81,7 +81,11 @@ pub(super) fn record(config: &TestConfig) -> Result<RunDirectory, Failure> {
         simulated.simulated.as_secs_f64(),
         started.elapsed().as_secs_f64(),
         simulated.events,
-        if simulated.ended == Ended::Whole { "" } else { "; ended early" },
+        match simulated.ended {
+            Ended::Whole => String::new(),
+            Ended::Interrupted(interrupted) => format!("; {interrupted}"),
+            _ => "; ended early".to_owned(),
+        },
     );
     Ok(directory)
 }

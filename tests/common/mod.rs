@@ -1,7 +1,6 @@
-//! What the end-to-end tests share: running the built programs, and looking at what is left on the machine.
+//! Helpers for the end-to-end tests: running the binaries, and finding what they leave on the machine.
 //!
-//! Each file beside this directory is a promise to the user. Its tests run the real programs, many of them with real nodes. What a unit test
-//! can say is not there.
+//! These tests run the real binaries, many of them with real nodes. Anything that a unit test can cover belongs in one.
 
 #![allow(dead_code, reason = "each file uses a part of this")]
 
@@ -38,34 +37,34 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
-/// Holds the machine: campaigns are not run beside one another, for two cores cannot serve two clusters.
+/// Serializes the tests that run real clusters, because two cores cannot serve two clusters.
 pub fn whole_machine() -> MutexGuard<'static, ()> {
     static MACHINE: Mutex<()> = Mutex::new(());
     MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What a command did.
+/// The output of a finished command.
 #[derive(Debug)]
 pub struct Finished {
-    /// Its exit code; `None` if a signal ended it.
+    /// `None` if a signal killed it.
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
 }
 
 impl Finished {
-    /// Fails the test unless the exit code is `code`, and shows what was printed.
+    /// Asserts the exit code, and shows the output if it differs.
     pub fn expect_code(self, code: i32) -> Finished {
         assert_eq!(self.code, Some(code), "stdout:\n{}\nstderr:\n{}", self.stdout, self.stderr);
         self
     }
 
-    /// What is on standard output, and then what is on standard error.
+    /// Returns standard output followed by standard error.
     pub fn printed(&self) -> String {
         format!("{}{}", self.stdout, self.stderr)
     }
 
-    /// Fails the test unless each of `words` was printed.
+    /// Asserts that the output contains each of `words`.
     pub fn expect_words(self, words: &[&str]) -> Finished {
         let printed = self.printed();
         for word in words {
@@ -74,7 +73,7 @@ impl Finished {
         self
     }
 
-    /// Fails the test unless there is one error on standard error, with all `words`, and nothing of a panic.
+    /// Asserts the exit code and exactly one error message, with all `words` and no trace of a panic.
     pub fn expect_one_clear_error(self, code: i32, words: &[&str]) -> Finished {
         let finished = self.expect_code(code).expect_words(words);
         let stderr = &finished.stderr;
@@ -90,12 +89,12 @@ impl Finished {
         finished
     }
 
-    /// The JSON on standard output.
+    /// Parses standard output as JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("no JSON: {error}\n{self:?}"))
     }
 
-    /// The run directory of a `labrys test … --json`. It and its `verdict.json` are as `docs/verdict.schema.json` says.
+    /// Returns the run directory from `labrys test --json`, after validating the output and `verdict.json` against their schemas.
     pub fn run_directory(&self) -> PathBuf {
         let json = self.json();
         assert_eq!(schema::violations("test", &json), Vec::<String>::new());
@@ -115,7 +114,7 @@ impl From<Output> for Finished {
     }
 }
 
-/// The verdict in a run directory.
+/// Reads the verdict of a run directory.
 pub fn verdict(run: &Path) -> Value {
     serde_json::from_str(&fs::read_to_string(run.join("verdict.json")).unwrap()).unwrap()
 }
@@ -130,22 +129,22 @@ pub fn command(program: &str, directory: &Path, arguments: &str) -> Command {
     let mut command = Command::new(binary(program));
     command.args(arguments.split_whitespace()).current_dir(directory).stdin(Stdio::null());
     command.env("LABRYS_STORE_BINARY", binary("labrys-store"));
-    // On GitHub, a violation that a test expects must not be shown as one of this project.
+    // On GitHub, an expected violation must not become an annotation of this repository.
     command.env_remove("GITHUB_ACTIONS");
     command
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 pub fn finish(command: &mut Command) -> Finished {
     command.output().unwrap_or_else(|error| panic!("{command:?}: {error}")).into()
 }
 
-/// Runs `labrys ARGUMENTS` in `directory` to its end.
+/// Runs `labrys ARGUMENTS` in `directory` to completion.
 pub fn run(directory: &Path, arguments: &str) -> Finished {
     finish(&mut labrys(directory, arguments))
 }
 
-/// A process in the background. It is killed when this is dropped.
+/// A background process that is killed on drop.
 pub struct Process(pub Child);
 
 impl Drop for Process {
@@ -155,25 +154,25 @@ impl Drop for Process {
     }
 }
 
-/// A port on which no process listens.
+/// Returns an unused port.
 pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// `PATH` with the directory of the built programs before all others.
+/// Returns `PATH` with the built binaries first.
 pub fn path_with_labrys() -> std::ffi::OsString {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let programs = binary("labrys").parent().map(Path::to_owned);
     std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path))).unwrap()
 }
 
-/// The names in a directory; none if there is no such directory.
+/// Lists a directory; a missing one is empty.
 pub fn names_in(directory: impl AsRef<Path>) -> Vec<String> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
 }
 
-/// What a test could leave on this machine, a line for each: processes of ours, all namespaces, mounts, rules of the packet filter, links.
+/// Lists everything that a test could leak: our processes, and all namespaces, mounts, iptables rules and links.
 pub fn traces() -> BTreeSet<String> {
     let is_number = |name: &String| name.bytes().all(|byte| byte.is_ascii_digit());
     let mut traces = BTreeSet::new();
@@ -193,19 +192,19 @@ pub fn traces() -> BTreeSet<String> {
     let rules = rules.map(|output| Finished::from(output).stdout).unwrap_or_default();
     for (what, text) in [("mount", mounts), ("rule", rules), ("link", names_in("/sys/class/net").join("\n"))]
     {
-        // Comments have the time, and brackets have counters.
+        // Comments contain timestamps, and brackets contain packet counters.
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         traces.extend(lines.map(|line| format!("{what}: {}", line.split('[').next().unwrap_or(line))));
     }
     traces
 }
 
-/// What is on this machine now and was not `before`.
+/// Returns the [`traces`] that have appeared since `before`.
 pub fn left_since(before: &BTreeSet<String>) -> Vec<String> {
     traces().difference(before).cloned().collect()
 }
 
-/// Waits until `condition` holds, and gives what it found. Fails the test after so many seconds.
+/// Polls `condition` until it succeeds and returns its value. Panics after `seconds`.
 pub fn eventually<T, E: Debug>(seconds: u64, what: &str, mut condition: impl FnMut() -> Result<T, E>) -> T {
     let deadline = Instant::now() + Duration::from_secs(seconds);
     loop {
@@ -217,12 +216,12 @@ pub fn eventually<T, E: Debug>(seconds: u64, what: &str, mut condition: impl FnM
     }
 }
 
-/// The condition that nothing is left.
+/// A condition for [`eventually`]: `left` is empty.
 pub fn nothing<T: Debug + Default + PartialEq>(left: T) -> Result<(), T> {
     if left == T::default() { Ok(()) } else { Err(left) }
 }
 
-/// The condition that clients are working: the history has more than a hundred successful operations.
+/// A condition for [`eventually`]: the history has more than 100 successful operations.
 pub fn has_operations(history: &Path) -> Result<(), &'static str> {
     let text = fs::read_to_string(history).unwrap_or_default();
     if text.matches(r#""kind":"ok""#).count() > 100 { Ok(()) } else { Err("no operations yet") }

@@ -2,7 +2,7 @@
 //!
 //! Memory limits are tested with and without control groups.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use labrys_nemesis::{
     DaemonSpec, Effect, Fault, FaultReport, Host, LimitMechanism, Nodes, ProcessState, ResourceFault,

@@ -1,4 +1,4 @@
-//! Other checkers on the same histories, as files: time, memory and verdict by exit code.
+//! Runs other checkers on the same history files, and records their time, memory and exit code.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -14,27 +14,27 @@ use crate::jobs;
 use crate::row_process::{Job, Reply};
 use crate::rows::Row;
 
-/// The commands; the first is our own.
-pub(crate) struct Rivals {
+/// The checkers to compare. The first is `labrys check`.
+pub(crate) struct Comparison {
     commands: Vec<String>,
     format: Format,
-    /// The files are here, one at a time.
+    /// Holds one history file at a time.
     directory: TempDir,
     time_limit: Duration,
     memory_limit_bytes: usize,
 }
 
-/// What a command did with a history.
+/// The result of one command on one history.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Run {
-    /// Nothing if it said none of the three, or was not run.
+    /// `None` if the command was skipped or its exit code is not a verdict.
     pub validity: Option<Validity>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub note: String,
     pub milliseconds: Option<f64>,
-    /// The most memory of any one process of it.
+    /// Peak memory of its largest process.
     pub peak_bytes: Option<u64>,
-    /// How many times as long as `labrys check` on the same file.
+    /// Time relative to `labrys check` on the same file.
     pub ratio: Option<f64>,
 }
 
@@ -43,26 +43,26 @@ impl Run {
         Run { validity: None, note: note.into(), milliseconds: None, peak_bytes: None, ratio: None }
     }
 
-    /// Whether there is no use in a larger history.
+    /// Returns whether larger histories should be skipped.
     pub fn gave_up(&self) -> bool {
         !matches!(self.validity, Some(Validity::Valid | Validity::Invalid))
     }
 }
 
-impl Rivals {
+impl Comparison {
     pub fn new(
         commands: &[String],
         format: Format,
         time_limit: Duration,
         memory_limit_bytes: usize,
-    ) -> anyhow::Result<Rivals> {
+    ) -> anyhow::Result<Comparison> {
         let program = std::env::current_exe().context("finding this program")?.with_file_name("labrys");
         let time_limit_ms = time_limit.as_millis();
         let own = format!(
             "{} check {{}} --model {{model}} --format {format} --check-time-limit {time_limit_ms}ms",
             quoted(&program)
         );
-        Ok(Rivals {
+        Ok(Comparison {
             commands: std::iter::once(own).chain(commands.iter().cloned()).collect(),
             format,
             directory: TempDir::new().context("a directory for histories")?,
@@ -75,7 +75,7 @@ impl Rivals {
         &self.commands
     }
 
-    /// Runs all commands on the history of `row`, but not those that are `exhausted`.
+    /// Runs each command that is not `exhausted` on the history of `row`.
     pub fn run(
         &self,
         row: &Row,
@@ -103,7 +103,7 @@ impl Rivals {
     fn write(&self, row: &Row, seed: u64, interrupted: &AtomicBool) -> anyhow::Result<PathBuf> {
         let file = self.directory.path().join(format!("history.{}", self.format));
         let job = Job::Write { row: *row, seed, format: self.format.name().to_owned(), file: file.clone() };
-        match jobs::carry_out(&job, Duration::MAX, interrupted)? {
+        match jobs::execute(&job, Duration::MAX, interrupted)? {
             Ok(Reply::Written) => Ok(file),
             Ok(Reply::Failed(reason)) => anyhow::bail!("writing the history {row}: {reason}"),
             Ok(other) => anyhow::bail!("writing the history {row}: {other:?}"),
@@ -113,7 +113,7 @@ impl Rivals {
 
     fn run_one(&self, command: String, interrupted: &AtomicBool) -> anyhow::Result<Run> {
         let job = Job::Run { command, memory_limit_bytes: self.memory_limit_bytes };
-        Ok(match jobs::carry_out(&job, self.time_limit, interrupted)? {
+        Ok(match jobs::execute(&job, self.time_limit, interrupted)? {
             Ok(Reply::Ran { exit_code, milliseconds, peak_bytes }) => {
                 let (validity, note) = match exit_code {
                     Some(0) => (Some(Validity::Valid), String::new()),
@@ -138,7 +138,7 @@ impl Rivals {
     }
 }
 
-/// As one word for the shell.
+/// Quotes a path for the shell.
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));

@@ -1,4 +1,4 @@
-//! Jobs in processes of their own, seen from the parent: started, waited for, ended.
+//! Starts, awaits and kills the child processes that take the measurements.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -14,18 +14,18 @@ use nix::unistd::Pid;
 
 use crate::row_process::{Job, Reply};
 
-/// How long a history may take to be made and written.
+/// Time limit for generating and writing a history.
 const PREPARATION_LIMIT: Duration = Duration::from_secs(300);
-/// How often the parent looks whether the user has had enough.
-const CHECK_EVERY: Duration = Duration::from_millis(50);
+/// How often the parent checks for an interrupt.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The exit code of a process that a second signal ends at once.
+/// Exit code after a second signal.
 const INTERRUPTED: i32 = 255;
 
-/// How a job ended that did not end by itself with a reply.
+/// How a job ended without a reply.
 #[derive(Debug)]
 pub(crate) enum Ended {
-    /// It was ended after this time.
+    /// It was killed after this time.
     TooLong(Duration),
     Silent(ExitStatus),
 }
@@ -33,7 +33,7 @@ pub(crate) enum Ended {
 impl Ended {
     pub fn in_words(&self) -> String {
         match self {
-            Ended::TooLong(limit) => format!("did not end by itself within {limit:?}"),
+            Ended::TooLong(limit) => format!("timed out after {limit:?}"),
             Ended::Silent(status) if status.signal() == Some(Signal::SIGABRT as i32) => {
                 "ran out of memory".to_owned()
             }
@@ -42,7 +42,7 @@ impl Ended {
     }
 }
 
-/// Set by a signal. The second one ends this process at once (and the kernel closes the pipes that its children live on).
+/// Returns a flag that a signal sets. A second signal exits at once, which closes the children's pipes and so ends them.
 pub(crate) fn interrupted() -> anyhow::Result<Arc<AtomicBool>> {
     let flag = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
@@ -52,8 +52,8 @@ pub(crate) fn interrupted() -> anyhow::Result<Arc<AtomicBool>> {
     Ok(flag)
 }
 
-/// Carries out `job`; from when it is ready it has `limit`.
-pub(crate) fn carry_out(
+/// Runs `job` in a child process. `limit` starts when the child reports that it is ready.
+pub(crate) fn execute(
     job: &Job,
     limit: Duration,
     interrupted: &AtomicBool,
@@ -65,7 +65,7 @@ pub(crate) fn carry_out(
             bail!("interrupted");
         }
         let left = limit_now.saturating_sub(begun.elapsed());
-        match process.replies.recv_timeout(left.min(CHECK_EVERY)) {
+        match process.replies.recv_timeout(left.min(POLL_INTERVAL)) {
             Ok(Reply::Ready) => (begun, limit_now) = (Instant::now(), limit),
             Ok(reply) => return Ok(Ok(reply)),
             Err(RecvTimeoutError::Disconnected) => return Ok(Err(Ended::Silent(process.status()?))),
@@ -75,13 +75,13 @@ pub(crate) fn carry_out(
     }
 }
 
-/// A process with a job. Ends with its whole group when this is dropped.
+/// A child process. Dropping it kills its process group.
 struct Process {
     child: Child,
-    /// It lives as long as this is open.
+    /// The child exits when this is closed.
     _stdin: ChildStdin,
     replies: Receiver<Reply>,
-    /// Its number may be another's by now.
+    /// Once the child is reaped, its PID may be reused.
     is_reaped: bool,
 }
 
@@ -98,9 +98,9 @@ impl Process {
             .context("starting a process for a row")?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let (sender, replies) = mpsc::channel();
-        let mut stdin = stdin.context("a pipe to it")?;
-        let stdout = stdout.context("a pipe from it")?;
-        // Ends when the process and everything that has its output has ended.
+        let mut stdin = stdin.context("opening its standard input")?;
+        let stdout = stdout.context("opening its standard output")?;
+        // Exits when the child and its descendants have closed their output.
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 let Ok(reply) = serde_json::from_str(&line) else { return };
@@ -115,11 +115,11 @@ impl Process {
             stdin.flush()
         });
         let process = Process { child, _stdin: stdin, replies, is_reaped: false };
-        written.context("giving a process its job")?;
+        written.context("sending the job")?;
         Ok(process)
     }
 
-    /// How it ended, when its output has.
+    /// Returns the exit status of a child that has closed its output.
     fn status(&mut self) -> anyhow::Result<ExitStatus> {
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(5) {
@@ -129,13 +129,13 @@ impl Process {
             }
             std::thread::sleep(Duration::from_millis(1));
         }
-        bail!("a process for a row closed its output but goes on")
+        bail!("a process for a row closed its output but did not exit")
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Until it is reaped the number is that of its group, even if it has ended and only children of it are left.
+        // Until the child is reaped, its PID names its group, even if only its descendants are left.
         if !self.is_reaped {
             let _ = killpg(Pid::from_raw(self.child.id() as i32), Signal::SIGKILL);
             let _ = self.child.wait();

@@ -1,18 +1,9 @@
-//! `cargo xtask bench`: how fast the checker is (`check`), on histories that it makes itself, and how fast others are on the same; how
-//! fast the reference store is ([`store`]), and etcd beside it; how fast the simulator is ([`simulation`]).
+//! The benchmarks of `cargo xtask bench`: the checker ([`run`]), the reference store next to etcd ([`store`]), and the [`simulation`].
 //!
-//! Each row is measured in a process of its own (`row_process`), which the command line starts again as itself with the hidden
-//! command [`ROW_COMMAND`]: so the peak of memory is that row's, and a row that uses up its time or memory ends as unknown
-//! without hurting the others. Nothing of it survives the parent, however that ends.
+//! Each row is measured in a child process, started with the hidden command [`ROW_COMMAND`]. So its peak memory is its own, and a row that
+//! exceeds its limits cannot affect the others. No child outlives its parent.
 //!
-//! What this is not: a test. However slow a row is, the exit code is 0; it is 1 only if a verdict is wrong, which a history that
-//! is right or wrong by construction can tell.
-//!
-//! - `rows` is what is measured: the sweep and the promised figures.
-//! - `measure` goes through it, `jobs` starts, awaits and ends processes, `against` has other checkers run.
-//! - `table` is what a person sees.
-//! - [`simulation`] is `cargo xtask bench sim`.
-//! - [`store`] is `cargo xtask bench store`: the reference store, and etcd beside it.
+//! These are not tests: the exit code is 0 however slow a row is. It is 1 only if a verdict contradicts how the history was generated.
 
 #![warn(missing_docs)]
 

@@ -1,4 +1,4 @@
-//! Row by row: measured once, shown at once.
+//! Measures each row once, and prints it immediately.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -11,7 +11,7 @@ use labrys_checker::verdict::Validity;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::against::{Rivals, Run};
+use crate::against::{Comparison, Run};
 use crate::jobs;
 use crate::options::CheckOptions;
 use crate::row_process::{Checked, Job, Reply};
@@ -21,14 +21,14 @@ use crate::table::{self, Table};
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Measurement {
     pub row: Row,
-    /// None: it was not measured.
+    /// `None` if the row was not measured.
     pub validity: Option<Validity>,
     /// Why it is unknown, or was not measured.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub note: String,
-    /// None as well if the process did not come to an end by itself.
+    /// `None` if the row was not measured or its process was killed.
     pub checked: Option<Checked>,
-    /// By the commands of `--against`, our own first.
+    /// Results of the `--against` commands, preceded by `labrys check`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub against: Vec<Run>,
 }
@@ -38,22 +38,21 @@ impl Measurement {
         Measurement { row: *row, validity, note: note.into(), checked: None, against: Vec::new() }
     }
 
-    /// Whether it contradicts what the history was made to be.
+    /// Returns whether the verdict contradicts how the history was generated.
     pub fn is_wrong(&self) -> bool {
         let contradicted =
             if self.row.stale_at_per_cent.is_some() { Validity::Valid } else { Validity::Invalid };
         self.validity == Some(contradicted)
     }
 
-    /// The time, if there is a verdict.
+    /// Returns the time, if the verdict is valid or invalid.
     pub fn decided_ms(&self) -> Option<f64> {
         let is_decided = matches!(self.validity, Some(Validity::Valid | Validity::Invalid));
         self.checked.as_ref().filter(|_| is_decided).map(|checked| checked.milliseconds)
     }
 
-    /// Whether `bound` was kept; none if the row was not measured, or ended at the time limit of `time_limit` where it was
-    /// about the memory.
-    pub fn keeps(&self, bound: &Bound, time_limit: Duration) -> Option<bool> {
+    /// Returns whether `bound` was met. `None` if the row was not measured, or if a test of the memory limit hit `time_limit` first.
+    pub fn meets(&self, bound: &Bound, time_limit: Duration) -> Option<bool> {
         self.validity?;
         let Some(checked) = &self.checked else { return Some(false) };
         let is_unknown = self.validity == Some(Validity::Unknown);
@@ -78,29 +77,30 @@ impl Measurement {
 }
 
 impl Checked {
-    /// What the check added to the memory of the process.
+    /// Returns the memory that the check added to the process.
     pub fn own_bytes(&self) -> u64 {
         self.peak_bytes.saturating_sub(self.loaded_bytes)
     }
 }
 
-/// What was measured.
+/// The results of a benchmark.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// As data: `schema`, `machine`, `seed`, `series` and `targets` with their rows.
+    /// JSON with `schema`, `machine`, `seed`, `series` and `targets`.
     pub results: serde_json::Value,
-    /// As it was printed.
+    /// The printed table.
     pub table: String,
-    /// Whether a verdict contradicts what its history was made to be.
+    /// Whether any verdict contradicts how its history was generated.
     pub is_wrong: bool,
 }
 
-/// Measures everything that was asked for and prints it.
+/// Measures and prints all series and targets.
 pub(crate) fn all(options: &CheckOptions, series: &[Series], targets: &[Target]) -> anyhow::Result<Report> {
     let rows = series.iter().map(|series| series.rows.len()).sum::<usize>() + targets.len();
     let mut bench = Session::new(options, rows)?;
     let machine = table::machine();
-    let against = bench.rivals.as_ref().map_or_else(Vec::new, |rivals| rivals.commands().to_vec());
+    let against =
+        bench.comparison.as_ref().map_or_else(Vec::new, |comparison| comparison.commands().to_vec());
     bench.table.begin(&machine, options.seed, &against);
     let in_series: Vec<Value> = series.iter().map(|series| bench.series(series)).collect::<Result<_, _>>()?;
     if !targets.is_empty() {
@@ -125,30 +125,29 @@ pub(crate) fn all(options: &CheckOptions, series: &[Series], targets: &[Target])
 
 struct Session<'a> {
     options: &'a CheckOptions,
-    rivals: Option<Rivals>,
+    comparison: Option<Comparison>,
     interrupted: Arc<AtomicBool>,
     bar: ProgressBar,
     table: Table,
-    /// Rows can stand in several series.
+    /// A cache, because a row can appear in several series.
     measured: BTreeMap<Row, Measurement>,
     is_wrong: bool,
 }
 
 impl<'a> Session<'a> {
     fn new(options: &'a CheckOptions, rows: usize) -> anyhow::Result<Session<'a>> {
-        let rivals = (!options.against.is_empty()).then(|| {
+        let comparison = (!options.against.is_empty()).then(|| {
             let (time_limit, memory_limit_bytes) = (options.time_limit(), options.memory_limit_bytes());
-            Rivals::new(&options.against, options.against_format, time_limit, memory_limit_bytes)
+            Comparison::new(&options.against, options.against_format, time_limit, memory_limit_bytes)
         });
         let bar = ProgressBar::new(rows as u64);
-        // A constant of ours; a malformed one would show in the first run.
         if let Ok(style) = ProgressStyle::with_template("{spinner} {pos}/{len} {wide_msg}") {
             bar.set_style(style);
         }
         bar.enable_steady_tick(Duration::from_millis(200));
         Ok(Session {
             options,
-            rivals: rivals.transpose()?,
+            comparison: comparison.transpose()?,
             interrupted: jobs::interrupted()?,
             table: Table::new(bar.clone(), options.json),
             bar,
@@ -157,27 +156,27 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// The rows, each with the exponent of growth from the one before.
+    /// Measures a series. Each row gets its growth exponent relative to the previous one.
     fn series(&mut self, series: &Series) -> anyhow::Result<Value> {
         self.table.begin_series(series);
         let (mut rows, mut before): (Vec<Value>, Option<Measurement>) = (Vec::new(), None);
         let mut is_exhausted = false;
-        let commands = self.rivals.as_ref().map_or(0, |rivals| rivals.commands().len());
+        let commands = self.comparison.as_ref().map_or(0, |comparison| comparison.commands().len());
         let mut exhausted = vec![false; commands];
         for row in &series.rows {
             self.progress(row);
             let measurement = match self.measured.get(row) {
                 Some(measurement) => measurement.clone(),
                 None if is_exhausted => {
-                    Measurement::without_verdict(row, None, "skipped: the row before it ended as unknown")
+                    Measurement::without_verdict(row, None, "skipped: the previous row was unknown")
                 }
                 None => {
                     let (time_limit, memory_limit) =
                         (self.options.time_limit(), self.options.memory_limit_bytes());
                     let mut measurement = self.check_row(row, time_limit, memory_limit)?;
-                    if let (Some(rivals), Some(_)) = (&self.rivals, measurement.validity) {
+                    if let (Some(comparison), Some(_)) = (&self.comparison, measurement.validity) {
                         measurement.against =
-                            rivals.run(row, self.options.seed, &exhausted, &self.interrupted)?;
+                            comparison.run(row, self.options.seed, &exhausted, &self.interrupted)?;
                     }
                     self.measured.insert(*row, measurement.clone());
                     measurement
@@ -210,7 +209,7 @@ impl<'a> Session<'a> {
             }
         }
         let measurement = self.check_row(&target.row, time_limit, memory_limit_bytes)?;
-        let met = measurement.keeps(&target.bound, time_limit);
+        let met = measurement.meets(&target.bound, time_limit);
         self.table.target_row(&measurement, &target.bound, met);
         self.bar.inc(1);
         let mut row = serde_json::to_value(&measurement)?;
@@ -233,9 +232,9 @@ impl<'a> Session<'a> {
         memory_limit_bytes: usize,
     ) -> anyhow::Result<Measurement> {
         let job = Job::Check { row: *row, seed: self.options.seed, time_limit, memory_limit_bytes };
-        // The check should end by itself.
-        let patience = time_limit * 3 / 2 + Duration::from_secs(5);
-        let measurement = match jobs::carry_out(&job, patience, &self.interrupted)? {
+        // The check enforces its own time limit; this is a backstop.
+        let kill_after = time_limit * 3 / 2 + Duration::from_secs(5);
+        let measurement = match jobs::execute(&job, kill_after, &self.interrupted)? {
             Ok(Reply::Checked(checked)) => Measurement {
                 row: *row,
                 validity: Some(checked.validity),
@@ -258,7 +257,7 @@ impl<'a> Session<'a> {
     }
 }
 
-/// The exponent of growth from one row to the next.
+/// Returns the growth exponent between two rows.
 fn slope(along: Axis, before: &Measurement, after: &Measurement) -> Option<f64> {
     let (before_ms, after_ms) = (before.decided_ms()?, after.decided_ms()?);
     let growth = along.of(&after.row) / along.of(&before.row);
@@ -323,7 +322,7 @@ mod tests {
             (memory, Unknown, 9.0, 60, Some(true)),
             (memory, Unknown, 9.0, 61, Some(false)),
             (memory, Valid, 9.0, 1, Some(false)),
-            // It ended because of the time, which shows nothing of the memory limit.
+            // The time limit hit first, which says nothing about the memory limit.
             (memory, Unknown, 60_000.0, 1, None),
             (time, Unknown, 1_150.0, 9, Some(true)),
             (time, Unknown, 1_201.0, 9, Some(false)),
@@ -334,11 +333,11 @@ mod tests {
             (either, Invalid, 2.0, 9, Some(false)),
             (either, Unknown, 1_201.0, 9, Some(false)),
         ] {
-            let kept = measured(row, validity, milliseconds, megabytes).keeps(&bound, LONG);
+            let kept = measured(row, validity, milliseconds, megabytes).meets(&bound, LONG);
             assert_eq!(kept, expected, "{bound}: {validity:?}, {milliseconds} ms, {megabytes} MB");
         }
-        assert_eq!(Measurement::without_verdict(&row, None, "skipped").keeps(&decided, LONG), None);
+        assert_eq!(Measurement::without_verdict(&row, None, "skipped").meets(&decided, LONG), None);
         let killed = Measurement::without_verdict(&row, Some(Unknown), "killed");
-        assert_eq!(killed.keeps(&decided, LONG), Some(false));
+        assert_eq!(killed.meets(&decided, LONG), Some(false));
     }
 }

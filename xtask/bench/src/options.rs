@@ -1,4 +1,4 @@
-//! The options of `cargo xtask bench check`, and what they choose.
+//! The options of `cargo xtask bench check`.
 
 use std::time::Duration;
 
@@ -10,23 +10,20 @@ use crate::rows;
 
 /// The text below the options in `--help`.
 pub const AFTER_HELP: &str = "\
-The sweep: a register with unique values (unique), one of five values with compare-and-set (five), thirty of those (keyed), a \
-queue (queue); 200 to 1,000,000 operations, 2 to 40 clients that never rest, 0 to 5% of writes crashed; linearizable, or with one \
-wrong answer at 50% or 90% of the history. Transactions on lists (list-append) and registers (rw-register), by length, clients and keys; \
-strictly serializable, or with one stale read. Then the rows for which the project has promised a figure, with the bound and \
-whether it was met. Histories are made from the seed, the same on every machine.
+The sweep covers registers with unique values (unique), with five values and compare-and-set (five), thirty such registers (keyed), \
+queues and other models, and transactions (list-append, rw-register). It varies the length, the clients and the share of crashed writes. Each \
+history is either valid or has one wrong answer at 50% or 90%. The performance targets follow. Histories depend only on the seed.
 
-Each row is checked in its own process. ms is the check alone, without making the history: the best of up to 20 rounds \
-within 0.2 s; \"cpu ms\" is what all CPUs together spent on it. \"peak MB\" is the largest resident memory of the process, history included; \"own MB\" what the check added to it. \
-\"slope\" is the exponent of growth from the row before: 1 is linear, 2 quadratic. The rows of a series behind one that \
-ended as unknown are left out.
+Each row runs in its own process. \"ms\" is the time of the check alone: the best of up to 20 rounds within 0.2 s. \"cpu ms\" sums all threads. \
+\"peak MB\" is the peak resident memory, including the history; \"own MB\" is what the check added. \"slope\" is the growth exponent from the \
+previous row: 1 is linear, 2 quadratic. A series stops at its first unknown verdict.
 
-A command of --against gets the history as a file. Its time is that of the whole process, reading included; so labrys check \
-is run on the file as well, and the ratio is to that. Exit codes 0, 1 and 2 are valid, invalid and unknown.
+An --against command gets the history as a file, and its time includes reading it. For a fair ratio, `labrys check` runs on the same \
+file. Exit codes 0, 1 and 2 mean valid, invalid and unknown.
 
 Examples:
   cargo xtask bench check --quick                             about a minute
-  cargo xtask bench check --targets                           only what was promised
+  cargo xtask bench check --targets                           only the performance targets
   cargo xtask bench check --only 'unique valid' --only 'five clients=40'
   cargo xtask bench check --only queue --against 'porcupine-check --model {model} {}'
   cargo xtask bench check --only transactions --against 'elle-cli --model {model} {}'
@@ -36,42 +33,42 @@ Exit codes: 0, however slow; 1 if a verdict is wrong; 255 if a process cannot be
 /// Why nothing was measured.
 #[derive(Debug, Error)]
 pub enum BenchError {
-    /// The options ask for something that cannot be.
+    /// The options are invalid.
     #[error("{0}")]
     Usage(String),
-    /// A process could not be started, or the user has had enough.
+    /// A process could not be started, or the benchmark was interrupted.
     #[error(transparent)]
     Environment(#[from] anyhow::Error),
 }
 
-/// What to measure, and how far to go.
+/// Selects the rows and their limits.
 #[derive(Clone, Debug, clap::Args)]
 pub struct CheckOptions {
-    /// A smaller sweep
+    /// Run a smaller sweep
     #[arg(long)]
     pub quick: bool,
-    /// Only the rows for which the project has promised a figure
+    /// Measure only the performance targets
     #[arg(long)]
     pub targets: bool,
-    /// Only rows whose name has all words of this: `unique`, `stale`, `transactions`, `clients=40` (repeatable: those of any)
+    /// Measure only rows whose name has all these words, e.g. `unique stale` or `clients=40`; repeatable
     #[arg(long, value_name = "FILTER")]
     pub only: Vec<String>,
     /// The seed of all histories
     #[arg(long, value_name = "U64", default_value_t = 1)]
     pub seed: u64,
-    /// How long a check may take before its row ends as unknown [default: 30s, with --quick 3s]
+    /// Time limit per row [default: 30s; 3s with --quick]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub row_time_limit: Option<Duration>,
-    /// How much memory a check may hold before its row ends as unknown, in MiB
+    /// Memory limit per row, in MiB
     #[arg(long, value_name = "MIB", default_value_t = 4_096)]
     pub row_memory_limit: usize,
-    /// Run this command of the shell on the same histories: {} is the file, {model} the model's name (repeatable)
+    /// Also run this shell command on each history; {} is the file and {model} the model. Repeatable
     #[arg(long, value_name = "COMMAND")]
     pub against: Vec<String>,
     /// The format of the files for --against: edn, jsonl, porcupine
     #[arg(long, value_name = "FORMAT", default_value = "edn", value_parser = written_format)]
     pub against_format: Format,
-    /// Only say which rows there are
+    /// List the rows without measuring them
     #[arg(long)]
     pub list: bool,
     /// Print the results as JSON on standard output, and the table on standard error
@@ -89,10 +86,10 @@ impl CheckOptions {
     }
 
     fn is_chosen(&self, row: &rows::Row) -> bool {
-        self.only.is_empty() || self.only.iter().any(|filter| row.is_chosen_by(filter))
+        self.only.is_empty() || self.only.iter().any(|filter| row.matches(filter))
     }
 
-    /// The series of the sweep and the targets that were asked for.
+    /// Returns the selected series and targets.
     fn chosen(&self) -> (Vec<rows::Series>, Vec<rows::Target>) {
         let mut series = if self.targets { Vec::new() } else { rows::sweep(self.quick) };
         for series in &mut series {
@@ -104,14 +101,14 @@ impl CheckOptions {
     }
 }
 
-/// A format that histories are written in.
+/// Parses the name of a writable format.
 fn written_format(name: &str) -> Result<Format, String> {
     Format::named(name).filter(|format| Format::WRITABLE.contains(format)).ok_or_else(|| {
         format!("histories are written as {}, not as `{name}`", Format::names(Format::WRITABLE))
     })
 }
 
-/// Measures what `options` choose and prints the table row by row; nothing if only the names of the rows were asked for.
+/// Measures the selected rows and prints each immediately. Returns `None` with `--list`.
 pub fn run(options: &CheckOptions) -> Result<Option<Report>, BenchError> {
     if let Some(command) = options.against.iter().find(|command| !command.contains("{}")) {
         return Err(BenchError::Usage(format!("--against '{command}': no {{}} where the file should stand")));

@@ -1,8 +1,6 @@
-//! `cargo xtask bench-row`: one measurement in a process of its own, so that its peak memory is its own and whatever it does to
-//! itself ends there. Not for people: a [`Job`] comes in as a line of JSON, [`Reply`]s go out.
+//! The child process that takes one measurement. It reads a [`Job`] as a line of JSON and writes [`Reply`]s.
 //!
-//! The process leads a group of its own, and when its standard input ends, which the parent holds open, it ends its whole
-//! group: nothing of it survives the parent, however that ends.
+//! It leads its own process group, and kills that group when its standard input closes. So nothing outlives the parent.
 
 use std::fs::File;
 use std::io::{BufWriter, Read, Write};
@@ -24,42 +22,52 @@ use nix::unistd::{Pid, getpgrp};
 use serde::{Deserialize, Serialize};
 
 use crate::rows::Row;
-use crate::simulation::{self, Runs, Took};
+use crate::simulation::{self, Cost, Runs};
 
-/// A check that is faster than this is repeated until this has passed, and the best round counts: everything else that a
-/// machine does only ever makes it slower.
+/// A fast check is repeated for this long and the best round counts, because noise only ever adds time.
 const REPEAT_FOR: Duration = Duration::from_millis(200);
 const ROUNDS_LIMIT: u32 = 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Job {
-    /// Make the history of a row and check it.
-    Check { row: Row, seed: u64, time_limit: Duration, memory_limit_bytes: usize },
-    /// Make the history of a row and write it into a file.
-    Write { row: Row, seed: u64, format: String, file: PathBuf },
-    /// Simulate.
+    /// Generate the history of a row and check it.
+    Check {
+        row: Row,
+        seed: u64,
+        time_limit: Duration,
+        memory_limit_bytes: usize,
+    },
+    /// Generate the history of a row and write it to a file.
+    Write {
+        row: Row,
+        seed: u64,
+        format: String,
+        file: PathBuf,
+    },
     Simulate(Runs),
-    /// Run a command of the shell.
-    Run { command: String, memory_limit_bytes: usize },
+    /// Run a shell command.
+    Run {
+        command: String,
+        memory_limit_bytes: usize,
+    },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// All is prepared; from now on it counts.
+    /// Preparation is complete, and the time limit starts.
     Ready,
-    /// The end of a check.
     Checked(Checked),
-    /// The end of a writing.
     Written,
-    /// The end of simulations.
-    Simulated(Took),
-    /// The end of a command.
-    Ran { exit_code: Option<i32>, milliseconds: f64, peak_bytes: u64 },
-    /// It could not be done.
+    Simulated(Cost),
+    Ran {
+        exit_code: Option<i32>,
+        milliseconds: f64,
+        peak_bytes: u64,
+    },
     Failed(String),
 }
 
-/// What a check said and took.
+/// The verdict and the cost of a check.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Checked {
     pub validity: Validity,
@@ -69,37 +77,37 @@ pub(crate) struct Checked {
     pub milliseconds: f64,
     /// The first round.
     pub first_milliseconds: f64,
-    /// Processor time of the best round, all threads together: what a busy machine does not change.
+    /// CPU time of the best round over all threads, which does not depend on the machine's load.
     pub cpu_milliseconds: f64,
     pub rounds: u32,
     /// Resident memory before the first round: the program and the history.
     pub loaded_bytes: u64,
-    /// The most resident memory from then on.
+    /// Peak resident memory from then on.
     pub peak_bytes: u64,
 }
 
-/// Does the job that comes in on standard input, and says on standard output what came of it.
+/// Reads a job from standard input, runs it, and writes the result to standard output.
 pub fn serve_row() -> anyhow::Result<()> {
     let mut job = String::new();
     std::io::stdin().read_line(&mut job)?;
-    let job: Job = serde_json::from_str(&job).context("no job came in")?;
-    std::thread::spawn(end_with_the_parent);
-    say(&carry_out(job).unwrap_or_else(|error| Reply::Failed(format!("{error:#}"))))?;
+    let job: Job = serde_json::from_str(&job).context("reading the job")?;
+    std::thread::spawn(exit_with_parent);
+    send(&execute(job).unwrap_or_else(|error| Reply::Failed(format!("{error:#}"))))?;
     Ok(())
 }
 
-/// Waits for the end of the input and ends the group, this process included.
-fn end_with_the_parent() {
+/// Kills this process group when standard input closes.
+fn exit_with_parent() {
     let mut rest = [0_u8; 64];
     while matches!(std::io::stdin().read(&mut rest), Ok(1..)) {}
-    // Only if it is ours: started by hand, it may be the shell's.
+    // If this process was started by hand, the group may be the shell's.
     if getpgrp() == Pid::this() {
         let _ = killpg(getpgrp(), Signal::SIGKILL);
     }
     std::process::exit(1);
 }
 
-fn say(reply: &Reply) -> std::io::Result<()> {
+fn send(reply: &Reply) -> std::io::Result<()> {
     let mut line = serde_json::to_string(reply)?;
     line.push('\n');
     let mut stdout = std::io::stdout().lock();
@@ -107,7 +115,7 @@ fn say(reply: &Reply) -> std::io::Result<()> {
     stdout.flush()
 }
 
-fn carry_out(job: Job) -> anyhow::Result<Reply> {
+fn execute(job: Job) -> anyhow::Result<Reply> {
     match job {
         Job::Check { row, seed, time_limit, memory_limit_bytes } => {
             Ok(Reply::Checked(check_row(&row, seed, time_limit, memory_limit_bytes)?))
@@ -121,8 +129,8 @@ fn carry_out(job: Job) -> anyhow::Result<Reply> {
             Ok(Reply::Written)
         }
         Job::Simulate(runs) => {
-            say(&Reply::Ready)?;
-            Ok(Reply::Simulated(simulation::carry_out(&runs)?))
+            send(&Reply::Ready)?;
+            Ok(Reply::Simulated(simulation::execute(&runs)?))
         }
         Job::Run { command, memory_limit_bytes } => run_command(&command, memory_limit_bytes),
     }
@@ -135,14 +143,13 @@ fn check_row(
     memory_limit_bytes: usize,
 ) -> anyhow::Result<Checked> {
     let history = row.recipe().history(Seed(seed))?;
-    // The checker's own accounting should end it before; this is for what it does not account for.
+    // The checker enforces its own limit; this is a backstop for memory that it does not track.
     let data_bytes = status_bytes("VmData")?;
     limit_memory(data_bytes + memory_limit_bytes as u64 + memory_limit_bytes as u64 / 2 + (64 << 20))?;
-    // Where the kernel does not let us (5: forget the peak), the peak includes the making of the history, which is no more
-    // than the history.
+    // Resets the peak. If that fails, the peak includes generating the history, which needs no more than the history itself.
     let _ = std::fs::write("/proc/self/clear_refs", "5");
     let loaded_bytes = status_bytes("VmRSS")?;
-    say(&Reply::Ready)?;
+    send(&Reply::Ready)?;
     let mut times: Vec<(Duration, Duration)> = Vec::new();
     let begun = Instant::now();
     let verdict = loop {
@@ -185,7 +192,7 @@ fn round(
     Ok((verdict, started.elapsed()))
 }
 
-/// The algorithms that decided, with the number of partitions where there are several; of a check without partitions its name.
+/// Names the deciding algorithms, with their partition counts if they differ. A check without partitions is named itself.
 fn algorithm(verdict: &Verdict) -> String {
     let mut names: Vec<&str> = Vec::new();
     for check in &verdict.checks {
@@ -204,11 +211,11 @@ fn run_command(command: &str, memory_limit_bytes: usize) -> anyhow::Result<Reply
     limit_memory(memory_limit_bytes as u64)?;
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(command).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    say(&Reply::Ready)?;
+    send(&Reply::Ready)?;
     let started = Instant::now();
     let status = shell.status().context("starting sh")?;
     let milliseconds = started.elapsed().as_secs_f64() * 1e3;
-    // The most that any one process of it had, in KiB.
+    // The peak of the largest child process, in KiB.
     let peak_kibibytes = getrusage(UsageWho::RUSAGE_CHILDREN)?.max_rss();
     Ok(Reply::Ran {
         exit_code: status.code(),
@@ -217,12 +224,12 @@ fn run_command(command: &str, memory_limit_bytes: usize) -> anyhow::Result<Reply
     })
 }
 
-/// Lets this process and its children have no more than so many bytes of private memory each.
+/// Limits the private memory of this process and of each of its children.
 fn limit_memory(bytes: u64) -> anyhow::Result<()> {
     Ok(setrlimit(Resource::RLIMIT_DATA, bytes, bytes)?)
 }
 
-/// What all threads of this process have used of processors so far.
+/// Returns the CPU time of this process so far.
 pub(crate) fn cpu_used() -> anyhow::Result<Duration> {
     let usage = getrusage(UsageWho::RUSAGE_SELF)?;
     let time = |time: TimeVal| {
@@ -232,7 +239,7 @@ pub(crate) fn cpu_used() -> anyhow::Result<Duration> {
     Ok(time(usage.user_time()) + time(usage.system_time()))
 }
 
-/// A size in `/proc/self/status`.
+/// Reads a size from `/proc/self/status`.
 pub(crate) fn status_bytes(name: &str) -> anyhow::Result<u64> {
     let text = std::fs::read_to_string("/proc/self/status")?;
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));

@@ -1,4 +1,4 @@
-//! What `cargo xtask bench check` measures: kinds of histories, rows, the series of the sweep, and the targets.
+//! The histories that `cargo xtask bench check` measures: kinds, rows, series and targets.
 
 use std::fmt;
 
@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
-    /// A register; every write has a value of its own.
+    /// A register with unique values.
     Unique,
     /// A register of five values with compare-and-set.
     Five,
-    /// Thirty such registers with keys of their own.
+    /// Thirty such registers, one per key.
     Keyed,
     Queue,
     /// The same, by the general search alone.
     QueueSearch,
     /// A register of a hundred values: no polynomial algorithm applies.
     Hundred,
-    /// Ten keys with texts: get, put and append.
+    /// Ten string keys with get, put and append.
     Texts,
     List,
     /// A log that returns no offset.
@@ -36,7 +36,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The word in the names of rows, the model that checks it, what it is made of, and the usual number of keys.
+    /// Returns the name, the model, the object to generate, and the default number of keys.
     fn properties(self) -> (&'static str, &'static str, Object, usize) {
         let register = |values, has_cas| Object::Register { values, has_cas };
         match self {
@@ -69,7 +69,6 @@ impl Kind {
         self.properties().3
     }
 
-    /// The algorithm that checks it.
     pub fn algorithm(self) -> Algorithm {
         if self == Kind::QueueSearch { Algorithm::General } else { Algorithm::Auto }
     }
@@ -80,11 +79,11 @@ pub(crate) struct Row {
     pub kind: Kind,
     pub operations: usize,
     pub clients: usize,
-    /// Number of independent keys. Of transactions: number of keys in use at a time.
+    /// Number of independent keys; for transactions, the number of active keys.
     pub keys: usize,
-    /// Of a thousand operations that write so many crash.
+    /// Share of writes that crash.
     pub crashed_per_mille: u32,
-    /// Where, in per cent of the history, an answer is wrong: a stale read, an element that overtakes. None if it is valid.
+    /// Position of a wrong answer, such as a stale read, in the history. `None` for a valid history.
     pub stale_at_per_cent: Option<u32>,
 }
 
@@ -100,8 +99,8 @@ impl Row {
         }
     }
 
-    /// Whether `filter` chooses it: every word of the filter is one of its name, or `stale`, or `transactions`.
-    pub fn is_chosen_by(&self, filter: &str) -> bool {
+    /// Returns whether each word of `filter` matches: a word of the row's name, `stale`, or `transactions`.
+    pub fn matches(&self, filter: &str) -> bool {
         let name = self.to_string();
         filter.split_whitespace().all(|word| match word {
             "stale" => self.stale_at_per_cent.is_some(),
@@ -125,7 +124,7 @@ impl fmt::Display for Row {
     }
 }
 
-/// What grows from row to row of a series.
+/// The parameter that varies within a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Axis {
@@ -137,7 +136,7 @@ pub(crate) enum Axis {
 }
 
 impl Axis {
-    /// How far along it a row is.
+    /// Returns a row's value on this axis.
     pub fn of(self, row: &Row) -> f64 {
         match self {
             Axis::Operations => row.operations as f64,
@@ -148,7 +147,7 @@ impl Axis {
     }
 }
 
-/// Rows that differ in one thing.
+/// Rows that differ in one parameter.
 #[derive(Clone, Debug)]
 pub(crate) struct Series {
     pub along: Axis,
@@ -156,12 +155,12 @@ pub(crate) struct Series {
     pub rows: Vec<Row>,
 }
 
-/// Where answers are wrong, in per cent of the history.
+/// Positions of the wrong answer, in percent of the history.
 const STALE: &[Option<u32>] = &[None, Some(50), Some(90)];
 const QUICK_STALE: &[Option<u32>] = &[None, Some(90)];
 
-/// The sizes of a kind's sweep: numbers of operations, for so many clients; numbers of clients, for so many operations; crashed operations per
-/// mille, for so many operations and clients.
+/// The sweep of one kind: history lengths and their client count; client counts and their history length; crash rates per mille and their
+/// length and client count.
 type Sizes = (Kind, &'static [usize], usize, &'static [usize], usize, &'static [u32], (usize, usize));
 
 const FULL: &[Sizes] = &[
@@ -190,18 +189,18 @@ const QUICK: &[Sizes] = &[
     (Kind::Set, &[1_000], 5, &[5, 10], 1_000, &[0, 20], (1_000, 10)),
 ];
 
-/// The series of the sweep. A row can stand in several.
+/// Returns the series of the sweep. A row can appear in several.
 pub(crate) fn sweep(quick: bool) -> Vec<Series> {
     let (sizes, stale) = if quick { (QUICK, QUICK_STALE) } else { (FULL, STALE) };
     let of_kind = |sizes: &'static Sizes| {
-        // The last one takes long.
+        // The last position is too slow for this kind.
         let stale = if sizes.0 == Kind::QueueOfFive { &stale[..2] } else { stale };
         stale.iter().flat_map(move |stale| series(sizes, *stale))
     };
     sizes.iter().flat_map(of_kind).chain(transactions(quick)).collect()
 }
 
-/// Transactions on lists: by length, clients and keys, and with a stale read; and on registers by length. If `quick`, a tenth of them.
+/// Returns the transactional series. With `quick`, their histories are a tenth as long.
 fn transactions(quick: bool) -> [Series; 5] {
     let row = |kind, operations: usize, clients, keys| Row {
         kind,
@@ -246,16 +245,16 @@ fn series(sizes: &Sizes, stale_at_per_cent: Option<u32>) -> [Series; 3] {
     ]
 }
 
-/// What a row is to keep.
+/// A performance requirement.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Bound {
-    /// Decided within so many milliseconds, with a peak below so many MB (10^6 bytes; the whole process).
+    /// A verdict within this time, and the peak memory of the whole process below this many MB (10^6 bytes).
     Decided { milliseconds: f64, megabytes: Option<f64> },
-    /// With this memory limit it ends as unknown, with a peak at most a fifth above it (without the history itself).
+    /// Under this memory limit the verdict is unknown, and the check exceeds the limit by at most 20%.
     MemoryLimit { bytes: usize },
-    /// With this time limit it ends as unknown, at most a fifth after it.
+    /// Under this time limit the verdict is unknown, at most 20% late.
     TimeLimit { milliseconds: u64 },
-    /// With this time limit it is decided, or ends as unknown at most a fifth after it.
+    /// Under this time limit the check returns any correct verdict, at most 20% late.
     DecidedOrTimeLimit { milliseconds: u64 },
 }
 
@@ -285,7 +284,7 @@ pub(crate) struct Target {
     pub bound: Bound,
 }
 
-/// The figures that the project has promised.
+/// Returns the project's performance targets.
 pub(crate) fn targets() -> Vec<Target> {
     let mut targets = Vec::new();
     let mut add = |kind: Kind, operations, clients, crashed_per_mille, stale: &[Option<u32>], bound| {
@@ -306,7 +305,7 @@ pub(crate) fn targets() -> Vec<Target> {
     add(Kind::Five, 2_000, 10, 50, &STALE[1..], within(200.0));
     add(Kind::Queue, 100_000, 10, 0, STALE, within(1_000.0));
     add(Kind::QueueSearch, 1_000, 5, 0, STALE, Bound::DecidedOrTimeLimit { milliseconds: 5_000 });
-    // Valid: a stale read is found soon.
+    // Only valid histories, because a stale read would be found quickly.
     add(Kind::Hundred, 2_000, 40, 0, &STALE[..1], Bound::MemoryLimit { bytes: 64 << 20 });
     add(Kind::Hundred, 2_000, 40, 0, &STALE[..1], Bound::TimeLimit { milliseconds: 1_000 });
     add(Kind::ListAppend, 1_000_000, 20, 0, &STALE[..1], within_both(10_000.0, 2_000.0));
@@ -323,13 +322,13 @@ mod tests {
     fn a_filter_chooses_by_whole_words() {
         let row = targets()[0].row;
         assert_eq!(row.to_string(), "unique ops=10000 clients=40 keys=1 crashed=0% valid");
-        assert!(row.is_chosen_by("unique ops=10000"));
-        assert!(!row.is_chosen_by("unique ops=1000"));
-        assert!(!row.is_chosen_by("stale"));
-        assert!(targets()[1].row.is_chosen_by("stale clients=40"));
-        assert!(targets()[1].row.is_chosen_by("stale=50%"));
-        assert!(!row.is_chosen_by("transactions"));
-        assert!(transactions(true)[0].rows[0].is_chosen_by("transactions keys=10"));
+        assert!(row.matches("unique ops=10000"));
+        assert!(!row.matches("unique ops=1000"));
+        assert!(!row.matches("stale"));
+        assert!(targets()[1].row.matches("stale clients=40"));
+        assert!(targets()[1].row.matches("stale=50%"));
+        assert!(!row.matches("transactions"));
+        assert!(transactions(true)[0].rows[0].matches("transactions keys=10"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `cargo xtask bench sim`: how fast the simulator is, and how much memory a run holds.
 //!
-//! Each row is measured in a process of its own, on one core: runs of several seeds for the time, then one long run for the memory.
-//! A run is everything from the first start of the nodes to the verdict, so the oracles and the checkers are in it.
+//! Each row runs in its own process on one core: one long run for memory, then several seeds for speed. A run includes the oracles and the
+//! checkers.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -31,16 +31,16 @@ Examples:
 
 Exit codes: 0, however slow; 1 if a run was not valid; 255 if a process cannot be started, or at Ctrl-C.";
 
-/// How much to measure.
+/// Options of `cargo xtask bench sim`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SimulationOptions {
-    /// How many runs of each row, from seed 1 on
+    /// Number of runs per row, starting at seed 1
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: u64,
-    /// How long clients are at work in each of them, in simulated time
+    /// Simulated length of each run
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = crate::store::parse_positive)]
     pub length: Duration,
-    /// How long they are in the run whose memory is measured
+    /// Simulated length of the run that measures memory
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::store::parse_positive)]
     pub memory_length: Duration,
     /// Print the results as JSON on standard output, and the table on standard error
@@ -59,13 +59,13 @@ pub(crate) struct Runs {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Took {
-    /// How much time passed in the worlds.
+pub(crate) struct Cost {
+    /// Total simulated time.
     simulated_s: f64,
-    /// Seconds of one core that it took.
+    /// CPU time.
     core_s: f64,
     events: u64,
-    /// The largest run: resident memory beyond what was there before it, and the time in its world.
+    /// Resident memory that the long run added, and its simulated length.
     held_bytes: u64,
     held_after_s: f64,
     not_valid: u64,
@@ -77,7 +77,7 @@ pub struct SimulationRow {
     nodes: usize,
     clients: usize,
     has_faults: bool,
-    /// Seconds of the world per second of one core.
+    /// Simulated seconds per CPU second.
     simulated_s_per_s: f64,
     events_per_s: f64,
     events_per_simulated_s: f64,
@@ -86,23 +86,23 @@ pub struct SimulationRow {
     not_valid: u64,
 }
 
-/// The rows, and where they were measured.
+/// The results.
 #[derive(Clone, Debug, Serialize)]
 pub struct SimulationReport {
-    /// The machine.
+    /// Description of the machine.
     pub machine: String,
-    /// The rows.
+    /// One row per configuration.
     pub rows: Vec<SimulationRow>,
 }
 
 impl SimulationReport {
-    /// Whether a run was not valid: the store under test has no defect switched on.
+    /// Returns whether any run was not valid, although no defect is enabled.
     #[must_use]
     pub fn is_wrong(&self) -> bool {
         self.rows.iter().any(|row| row.not_valid > 0)
     }
 
-    /// As a table of Markdown.
+    /// Formats the results as a Markdown table.
     #[must_use]
     pub fn markdown(&self) -> String {
         let mut text = format!(
@@ -128,8 +128,7 @@ impl SimulationReport {
     }
 }
 
-/// How long a row may take.
-const PATIENCE: Duration = Duration::from_secs(1_800);
+const ROW_TIME_LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Measures all rows.
 pub fn run(options: &SimulationOptions) -> anyhow::Result<SimulationReport> {
@@ -150,25 +149,25 @@ pub fn run(options: &SimulationOptions) -> anyhow::Result<SimulationReport> {
     Ok(report)
 }
 
-fn measured(runs: &Runs, interrupted: &AtomicBool) -> anyhow::Result<Took> {
-    match jobs::carry_out(&Job::Simulate(*runs), PATIENCE, interrupted)? {
-        Ok(Reply::Simulated(took)) => Ok(took),
+fn measured(runs: &Runs, interrupted: &AtomicBool) -> anyhow::Result<Cost> {
+    match jobs::execute(&Job::Simulate(*runs), ROW_TIME_LIMIT, interrupted)? {
+        Ok(Reply::Simulated(cost)) => Ok(cost),
         Ok(other) => bail!("not measured: {other:?}"),
         Err(ended) => bail!("not measured: the process {}", ended.in_words()),
     }
 }
 
-fn row(runs: &Runs, took: Took) -> SimulationRow {
+fn row(runs: &Runs, cost: Cost) -> SimulationRow {
     SimulationRow {
         nodes: runs.nodes,
         clients: runs.clients,
         has_faults: runs.has_faults,
-        simulated_s_per_s: took.simulated_s / took.core_s,
-        events_per_s: took.events as f64 / took.core_s,
-        events_per_simulated_s: took.events as f64 / took.simulated_s,
-        bytes_per_simulated_hour: took.held_bytes as f64 / took.held_after_s * 3_600.0,
+        simulated_s_per_s: cost.simulated_s / cost.core_s,
+        events_per_s: cost.events as f64 / cost.core_s,
+        events_per_simulated_s: cost.events as f64 / cost.simulated_s,
+        bytes_per_simulated_hour: cost.held_bytes as f64 / cost.held_after_s * 3_600.0,
         runs: runs.seeds,
-        not_valid: took.not_valid,
+        not_valid: cost.not_valid,
     }
 }
 
@@ -186,25 +185,25 @@ fn config(runs: &Runs, seed: u64, length: Duration) -> anyhow::Result<TestConfig
     Ok(options.resolve(Seed(seed))?)
 }
 
-/// In the process of the row.
-pub(crate) fn carry_out(runs: &Runs) -> anyhow::Result<Took> {
-    let mut took =
-        Took { simulated_s: 0.0, core_s: 0.0, events: 0, held_bytes: 0, held_after_s: 0.0, not_valid: 0 };
-    // The long run comes first: memory that another has given back to the allocator would hide what this one needs.
+/// Takes the measurement, in the child process.
+pub(crate) fn execute(runs: &Runs) -> anyhow::Result<Cost> {
+    let mut cost =
+        Cost { simulated_s: 0.0, core_s: 0.0, events: 0, held_bytes: 0, held_after_s: 0.0, not_valid: 0 };
+    // The long run comes first, because memory freed by earlier runs would hide its allocations.
     let before_bytes = status_bytes("VmRSS")?;
     let long = simulate(&config(runs, 1, runs.memory_length)?, Budget::unlimited(), false)?;
-    took.held_bytes = status_bytes("VmHWM")?.saturating_sub(before_bytes);
-    took.held_after_s = long.simulated.as_secs_f64();
+    cost.held_bytes = status_bytes("VmHWM")?.saturating_sub(before_bytes);
+    cost.held_after_s = long.simulated.as_secs_f64();
     drop(long);
     for seed in 1..=runs.seeds {
         let config = config(runs, seed, runs.length)?;
         let before = cpu_used()?;
         let simulated =
             simulate(&config, Budget::unlimited(), false).with_context(|| format!("seed {seed}"))?;
-        took.core_s += cpu_used()?.saturating_sub(before).as_secs_f64();
-        took.simulated_s += simulated.simulated.as_secs_f64();
-        took.events += simulated.events;
-        took.not_valid += u64::from(simulated.verdict.validity != Validity::Valid);
+        cost.core_s += cpu_used()?.saturating_sub(before).as_secs_f64();
+        cost.simulated_s += simulated.simulated.as_secs_f64();
+        cost.events += simulated.events;
+        cost.not_valid += u64::from(simulated.verdict.validity != Validity::Valid);
     }
-    Ok(took)
+    Ok(cost)
 }

@@ -1,4 +1,4 @@
-//! The table: printed row by row, and kept for a page.
+//! The result table, printed row by row and kept for `--markdown`.
 
 use indicatif::ProgressBar;
 use labrys_checker::verdict::Validity;
@@ -8,15 +8,15 @@ use crate::measure::Measurement;
 use crate::rows::{Axis, Bound, Row, Series};
 
 pub(crate) struct Table {
-    /// Stands aside while a line is printed.
+    /// Suspended while a line is printed.
     bar: ProgressBar,
-    /// Standard output is for JSON.
+    /// Set if standard output is reserved for JSON.
     to_stderr: bool,
     commands: usize,
     text: String,
 }
 
-/// The processor, its cores, the kernel, and what else the machine does.
+/// Describes the CPU, the kernel and the current load.
 pub(crate) fn machine() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let processors = read("/proc/cpuinfo");
@@ -36,7 +36,7 @@ impl Table {
         Table { bar, to_stderr, commands: 0, text: String::new() }
     }
 
-    /// What all of it was made with.
+    /// Prints the version, the seed, the machine and the commands.
     pub fn begin(&mut self, machine: &str, seed: u64, commands: &[String]) {
         self.commands = commands.len();
         let version = env!("CARGO_PKG_VERSION");
@@ -94,7 +94,7 @@ impl Table {
         self.bar.suspend(|| if self.to_stderr { eprintln!("{line}") } else { println!("{line}") });
     }
 
-    /// All that was printed.
+    /// Returns everything that was printed.
     pub(crate) fn into_text(self) -> String {
         self.text
     }

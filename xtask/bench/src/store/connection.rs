@@ -1,6 +1,6 @@
-//! [`Connection`]: one client's connection to one node of either system, over the same gRPC library.
+//! A client connection to one node of either system, over the same gRPC library.
 //!
-//! No client library is measured: no retries, no looking for the leader. Both systems get the same load from the same code.
+//! It bypasses the client libraries, with their retries and leader discovery, so that both systems get the same load.
 
 use std::time::Duration;
 
@@ -16,16 +16,14 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::system::System;
 
-/// A client's connection.
 pub(super) enum Connection {
-    /// To a node of the reference store, and the client's place in its session.
+    /// The reference store, with the client's position in its session.
     Store(NodeClient<Channel>, WriteId),
-    /// To a node of etcd.
     Etcd(etcd::Client),
 }
 
 impl Connection {
-    /// Opens one; `client` is unique in the life of the cluster.
+    /// Connects to a node. `client` must be unique for the lifetime of the cluster.
     pub async fn open(system: System, address: &str, client: u128) -> anyhow::Result<Connection> {
         let channel = channel(address).await?;
         Ok(match system {

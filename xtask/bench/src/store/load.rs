@@ -1,5 +1,4 @@
-//! A closed-loop load: so many clients, each with one request at a time, for so long. And how long no client is served after the
-//! leader was killed.
+//! Closed-loop load, with one outstanding request per client, and the measurements of failover and restart.
 
 use std::time::{Duration, Instant};
 
@@ -18,9 +17,9 @@ use super::system::{Cluster, System};
 pub(super) struct Load {
     pub clients: usize,
     pub value_bytes: usize,
-    /// Of a hundred requests; the others are writes.
+    /// The other requests are writes.
     pub reads_percent: u32,
-    /// Of the keys; each as likely.
+    /// Number of keys, chosen uniformly.
     pub keys: u64,
     pub warm_up: Duration,
     pub duration: Duration,
@@ -28,35 +27,34 @@ pub(super) struct Load {
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Measured {
-    /// Requests carried out in a second.
+    /// Successful requests per second.
     pub per_second: f64,
     pub p50_us: u64,
-    /// The latency that 99 % did not exceed.
     pub p99_us: u64,
-    /// Bytes that all nodes had written to disk, per write; absent if nothing was written.
+    /// Bytes written to disk by all nodes, per write; `None` without writes.
     pub written_bytes_per_put: Option<f64>,
     pub errors: u64,
 }
 
-/// A latency of more than this is taken for this.
+/// Higher latencies are clamped to this.
 const MAX_LATENCY_US: u64 = 60_000_000;
 
-/// What one client saw while it counted.
-struct Seen {
+/// One client's statistics, excluding the warm-up.
+struct Stats {
     latencies_us: Histogram<u64>,
     puts: u64,
     errors: u64,
 }
 
-impl Seen {
-    fn new() -> Seen {
+impl Stats {
+    fn new() -> Stats {
         let latencies_us = Histogram::new_with_max(MAX_LATENCY_US, 3)
             .unwrap_or_else(|error| unreachable!("three digits are possible: {error}"));
-        Seen { latencies_us, puts: 0, errors: 0 }
+        Stats { latencies_us, puts: 0, errors: 0 }
     }
 }
 
-/// Puts the load on the leader of `cluster`; `seed` decides keys and values.
+/// Applies `load` to the leader. `seed` determines keys and values.
 pub(super) async fn run(cluster: &Cluster, load: Load, seed: Seed) -> anyhow::Result<Measured> {
     let address = cluster.addresses()[cluster.leader().await?].clone();
     let begin = Instant::now();
@@ -71,7 +69,7 @@ pub(super) async fn run(cluster: &Cluster, load: Load, seed: Seed) -> anyhow::Re
     }
     tokio::time::sleep_until(count_from.into()).await;
     let written_before = cluster.written_bytes()?;
-    let mut all = Seen::new();
+    let mut all = Stats::new();
     while let Some(seen) = clients.join_next().await {
         let seen = seen?;
         all.latencies_us.add(&seen.latencies_us)?;
@@ -80,7 +78,7 @@ pub(super) async fn run(cluster: &Cluster, load: Load, seed: Seed) -> anyhow::Re
     }
     let written = cluster.written_bytes()?.saturating_sub(written_before);
     if all.latencies_us.is_empty() {
-        bail!("{} carried nothing out in {:?}", cluster.system.name(), load.duration);
+        bail!("{} completed no request in {:?}", cluster.system.name(), load.duration);
     }
     Ok(Measured {
         per_second: all.latencies_us.len() as f64 / load.duration.as_secs_f64(),
@@ -91,15 +89,15 @@ pub(super) async fn run(cluster: &Cluster, load: Load, seed: Seed) -> anyhow::Re
     })
 }
 
-/// One client. What it has under way at the end is not counted.
+/// Runs one client. A request in flight at the end is not counted.
 async fn work(
     mut connection: Connection,
     load: Load,
     mut rng: Rng,
     count_from: Instant,
     end: Instant,
-) -> Seen {
-    let mut seen = Seen::new();
+) -> Stats {
+    let mut seen = Stats::new();
     let mut value = vec![0; load.value_bytes];
     rng.fill_bytes(&mut value);
     let value = Bytes::from(value);
@@ -154,7 +152,7 @@ pub(super) async fn fill(cluster: &Cluster, keys: u64, value_bytes: usize) -> an
     Ok(began.elapsed())
 }
 
-/// How long it takes from the moment of a leader's death until a write that began afterwards is carried out by another node.
+/// Measures the time from killing the leader until another node completes a new write.
 ///
 /// # Errors
 /// If it takes a minute.
@@ -172,20 +170,20 @@ pub(super) async fn failover(cluster: &Cluster, round: u64) -> anyhow::Result<Du
                 if try_once(system, &address, client).await {
                     break;
                 }
-                tokio::time::sleep(BETWEEN_ATTEMPTS).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         });
     }
     let served = tokio::time::timeout(GIVE_UP_AFTER, survivors.join_next()).await;
-    let took = killed.elapsed();
+    let elapsed = killed.elapsed();
     served.with_context(|| format!("no node served for {} s", GIVE_UP_AFTER.as_secs()))?;
     survivors.shutdown().await;
     cluster.restart(leader).await?;
-    Ok(took)
+    Ok(elapsed)
 }
 
-/// The resolution of [`failover`], and what an attempt may take: etcd's followers hold a write until there is a leader.
-const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(2);
+/// The resolution of [`failover`]. Attempts time out, because etcd's followers hold a write until there is a leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(2);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
 
 async fn try_once(system: System, address: &str, client: u128) -> bool {
@@ -196,7 +194,7 @@ async fn try_once(system: System, address: &str, client: u128) -> bool {
     matches!(tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await, Ok(Ok(())))
 }
 
-/// Waits until every node has what the leader has.
+/// Waits until every node has caught up with the leader.
 ///
 /// # Errors
 /// If it takes a minute.
@@ -211,13 +209,13 @@ pub(super) async fn settle(cluster: &Cluster) -> anyhow::Result<()> {
             if behind == 0 {
                 return anyhow::Ok(());
             }
-            tokio::time::sleep(BETWEEN_ATTEMPTS).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), caught_up).await.context("the cluster did not settle")?
 }
 
-/// How long a follower that was killed takes, from its start, until it has applied what the leader has.
+/// Measures the time from restarting a killed follower until it has caught up.
 ///
 /// # Errors
 /// If it takes two minutes, or there is no follower.
@@ -230,7 +228,7 @@ pub(super) async fn restart(cluster: &Cluster) -> anyhow::Result<Duration> {
     cluster.restart(follower).await?;
     let caught_up = async {
         while !cluster.has_caught_up(follower, leader).await {
-            tokio::time::sleep(BETWEEN_ATTEMPTS).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
     tokio::time::timeout(GIVE_UP_AFTER, caught_up).await.context("the restarted node did not catch up")?;

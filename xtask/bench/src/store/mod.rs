@@ -1,8 +1,7 @@
 //! `cargo xtask bench store`: the reference store under load, and etcd under the same load in the same run, where it is installed.
 //!
-//! The clusters run on the testbed of the harness (a network namespace per node), one after the other for each figure, on the
-//! same disk; both systems sync every write. The load is closed-loop and talks to the leader without a client library
-//! (`connection.rs`). What this is not: a test. However slow the store is, the exit code is 0.
+//! The clusters run one after the other, in network namespaces and on the same disk. Both systems sync every write. The load is closed-loop and
+//! goes directly to the leader.
 
 mod connection;
 mod load;
@@ -21,7 +20,7 @@ use serde::Serialize;
 use load::{Load, Measured};
 use system::{Cluster, ClusterOptions, System, has_etcd};
 
-/// What a user can choose.
+/// Options of `cargo xtask bench store`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StoreOptions {
     /// How long each load is measured
@@ -33,19 +32,19 @@ pub struct StoreOptions {
     /// Election timeout of both systems
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_positive)]
     election_timeout: Duration,
-    /// How often the leader is killed for the time to recovery
+    /// Number of failovers to measure
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     failovers: u64,
-    /// Number of keys that a node is restarted with; 0: leave that out
+    /// Number of keys for the restart measurement; 0 skips it
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]
     keys: u64,
-    /// Leave out how it grows with clients, value size and nodes
+    /// Skip the measurements with other client counts, value sizes and cluster sizes
     #[arg(long)]
     no_growth: bool,
-    /// Leave etcd out even if it is installed
+    /// Skip etcd even if it is installed
     #[arg(long)]
     no_etcd: bool,
-    /// Directory for the nodes' data; the figures are those of its disk
+    /// Directory for the nodes' data, on the disk to measure
     #[arg(long, value_name = "DIR", default_value = "labrys-runs/bench-store")]
     directory: PathBuf,
     /// Seed of keys and values
@@ -56,7 +55,7 @@ pub struct StoreOptions {
     pub json: bool,
 }
 
-/// A duration that something can be done in.
+/// Parses a duration of at least 1 ms.
 pub(crate) fn parse_positive(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
     if duration < Duration::from_millis(1) { Err("must be at least 1ms".to_owned()) } else { Ok(duration) }
@@ -69,7 +68,7 @@ Examples:
   cargo xtask bench store --no-growth --keys 0 --duration 3s the load of 64 clients, and failover
   cargo xtask bench store --markdown docs/performance.md     write the tables where the documentation has them
 
-Exit codes: 0 measured, however slow; 254 wrong usage; 255 the testbed, a node or a file failed.";
+Exit codes: 0 measured, however slow; 254 usage error; 255 the testbed, a node or a file failed.";
 
 #[derive(Clone, Debug, Serialize)]
 struct Row {
@@ -80,17 +79,17 @@ struct Row {
     measured: Vec<(System, Measured)>,
 }
 
-/// What takes some time, and the times by system, in the order in which they were measured.
+/// The durations of one operation by system, in the order of measurement.
 #[derive(Clone, Debug, Serialize)]
 struct Times {
     what: String,
     times_ms: Vec<(System, Vec<f64>)>,
 }
 
-/// All figures.
+/// The results.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct StoreReport {
-    /// Machine and disk, in words.
+    /// Description of the machine and its disk.
     machine: String,
     election_timeout_ms: u64,
     rows: Vec<Row>,
@@ -99,27 +98,27 @@ pub struct StoreReport {
 }
 
 impl StoreReport {
-    /// As tables in Markdown.
+    /// Formats the results as Markdown tables.
     #[must_use]
     pub fn markdown(&self) -> String {
         table::markdown(self)
     }
 }
 
-/// The clients of the first table.
+/// The default load.
 const CLIENTS: usize = 64;
 const VALUE_BYTES: usize = 256;
 const KEYS: u64 = 10_000;
-const MOST_NODES: usize = 7;
+const MAX_NODES: usize = 7;
 
-/// Measures, inside the isolation; says on standard error what it is at.
+/// Runs all measurements inside the namespaces, with progress on standard error.
 ///
 /// # Errors
 /// If the testbed cannot be built, a node does not start, or a load fails altogether.
 pub async fn run(options: &StoreOptions, namespaces: &TestNamespaces) -> anyhow::Result<StoreReport> {
     let directory = std::path::absolute(&options.directory)?;
     std::fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
-    let nodes = if options.no_growth { 3 } else { MOST_NODES };
+    let nodes = if options.no_growth { 3 } else { MAX_NODES };
     let testbed = NetnsTestbed::build(namespaces, nodes, &directory.join("hosts"))?;
     let mut systems = vec![System::LabrysStore];
     if options.no_etcd || !has_etcd() {
@@ -137,7 +136,7 @@ pub async fn run(options: &StoreOptions, namespaces: &TestNamespaces) -> anyhow:
         bench.restarts().await?;
     }
     let Bench { report, directory, .. } = bench;
-    // Gigabytes without further use.
+    // The data can take gigabytes.
     if let Err(error) = std::fs::remove_dir_all(&directory) {
         eprintln!("labrys: warning: {}: {error}", directory.display());
     }
@@ -173,7 +172,7 @@ impl Bench<'_> {
         }
     }
 
-    /// The three mixes, and how puts grow.
+    /// Measures three read/write mixes, and how writes scale.
     async fn loads(&mut self) -> anyhow::Result<()> {
         let mut wanted = vec![
             ("put", 3, self.load(0)),
@@ -191,7 +190,7 @@ impl Bench<'_> {
             for system in self.systems.clone() {
                 let cluster = self.cluster(system, nodes).await?;
                 if load.reads_percent > 0 {
-                    // What is not there is read faster than it should be.
+                    // Reads of missing keys would be unrealistically fast.
                     load::fill(&cluster, load.keys, load.value_bytes).await?;
                 }
                 let figures = load::run(&cluster, load, self.options.seed).await?;
@@ -219,9 +218,9 @@ impl Bench<'_> {
             let cluster = self.cluster(system, 3).await?;
             let mut times = Vec::new();
             for round in 0..self.options.failovers {
-                let took = load::failover(&cluster, round).await?;
-                eprintln!("failover: {} {} ms", system.name(), took.as_millis());
-                times.push(took.as_secs_f64() * 1e3);
+                let elapsed = load::failover(&cluster, round).await?;
+                eprintln!("failover: {} {} ms", system.name(), elapsed.as_millis());
+                times.push(elapsed.as_secs_f64() * 1e3);
                 load::settle(&cluster).await?;
             }
             times_ms.push((system, times));
@@ -237,12 +236,12 @@ impl Bench<'_> {
         let (mut filled, mut restarted) = (Vec::new(), Vec::new());
         for system in self.systems.clone() {
             let cluster = self.cluster(system, 3).await?;
-            let took = load::fill(&cluster, keys, VALUE_BYTES).await?;
-            eprintln!("{keys} keys: {} {:.1} s", system.name(), took.as_secs_f64());
-            filled.push((system, vec![took.as_secs_f64() * 1e3]));
-            let took = load::restart(&cluster).await?;
-            eprintln!("restart with {keys} keys: {} {:.1} s", system.name(), took.as_secs_f64());
-            restarted.push((system, vec![took.as_secs_f64() * 1e3]));
+            let elapsed = load::fill(&cluster, keys, VALUE_BYTES).await?;
+            eprintln!("{keys} keys: {} {:.1} s", system.name(), elapsed.as_secs_f64());
+            filled.push((system, vec![elapsed.as_secs_f64() * 1e3]));
+            let elapsed = load::restart(&cluster).await?;
+            eprintln!("restart with {keys} keys: {} {:.1} s", system.name(), elapsed.as_secs_f64());
+            restarted.push((system, vec![elapsed.as_secs_f64() * 1e3]));
             cluster.end().await?;
         }
         self.report.times.push(Times { what: format!("writing {keys} keys"), times_ms: filled });

@@ -25,7 +25,7 @@ impl System {
         }
     }
 
-    /// Options with which both elect after the same time.
+    /// Returns options that give both systems the same election timeout.
     fn options(self, election_timeout: Duration) -> Vec<String> {
         let election_timeout_ms = election_timeout.as_millis();
         match self {
@@ -33,7 +33,7 @@ impl System {
             System::Etcd => vec![
                 format!("election-timeout={election_timeout_ms}"),
                 format!("heartbeat-interval={}", (election_timeout_ms / 10).max(1)),
-                // So that it never has to refuse writes for want of room while it is measured.
+                // Keeps etcd from hitting its quota during the measurement.
                 format!("quota-backend-bytes={}", 8_u64 << 30),
             ],
         }
@@ -44,14 +44,14 @@ impl System {
 pub(super) struct ClusterOptions {
     pub nodes: usize,
     pub election_timeout: Duration,
-    /// Under which the nodes' directories are made.
+    /// Parent of the nodes' directories.
     pub directory: PathBuf,
 }
 
-/// How long a cluster may take to elect its first leader, and a status to come.
+/// Time limit for the first election.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
-const BETWEEN_CHECKS: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) fn has_etcd() -> bool {
     labrys_systems::find(System::Etcd.name()).is_ok_and(|etcd| find_program(&etcd).is_ok())
@@ -98,12 +98,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Where clients reach the nodes.
+    /// Returns the client address of each node.
     pub fn addresses(&self) -> &[String] {
         &self.addresses
     }
 
-    /// The leader, as soon as there is one.
+    /// Waits for a leader and returns it.
     ///
     /// # Errors
     /// If there is none for a minute.
@@ -115,14 +115,14 @@ impl Cluster {
                     return Ok(node);
                 }
             }
-            tokio::time::sleep(BETWEEN_CHECKS).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        // Says how a node ended, if that is the reason.
+        // Reports a crashed node, if that is the cause.
         let _ = self.nodes.readiness().await?;
         bail!("{} has no leader after {} s", self.system.name(), READY_WITHIN.as_secs())
     }
 
-    /// Whether `node` has applied what `leader` has.
+    /// Returns whether `node` has applied everything that `leader` has.
     pub async fn has_caught_up(&self, node: usize, leader: usize) -> bool {
         match (self.status(leader).await, self.status(node).await) {
             (Some(goal), Some(own)) => own.applied >= goal.applied,
@@ -135,7 +135,7 @@ impl Cluster {
         source.status(None, STATUS_TIMEOUT).await.ok()
     }
 
-    /// Kills a node, as a crash would, and sees that it is gone.
+    /// Kills a node and waits for its exit.
     pub async fn kill(&self, node: usize) -> anyhow::Result<()> {
         self.nodes.kill(node).await
     }
@@ -151,7 +151,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Bytes that all nodes have had written to the disk since they started.
+    /// Returns the bytes that all nodes have written to disk since they started.
     pub fn written_bytes(&self) -> anyhow::Result<u64> {
         let mut sum = 0;
         for host in &self.hosts {

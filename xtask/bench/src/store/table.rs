@@ -1,4 +1,4 @@
-//! The figures as Markdown.
+//! Formats the results as Markdown.
 
 use std::path::Path;
 
@@ -79,7 +79,7 @@ fn milliseconds(time_ms: f64) -> String {
     }
 }
 
-/// The machine and the file system, in words.
+/// Describes the machine and the file system.
 pub(super) fn machine(directory: &Path) -> String {
     let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
     let memory = read("/proc/meminfo");
@@ -92,7 +92,7 @@ pub(super) fn machine(directory: &Path) -> String {
     )
 }
 
-/// Device and type of the file system with the longest mount point above `directory`.
+/// Returns the device and type of the file system that contains `directory`.
 fn file_system(mounts: &str, directory: &Path) -> (String, String) {
     let mut best = (0, "?", "?");
     for line in mounts.lines() {

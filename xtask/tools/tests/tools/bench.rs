@@ -1,4 +1,4 @@
-//! `cargo xtask bench` from end to end: it measures, prints what it measured, and leaves nothing behind.
+//! `cargo xtask bench` measures, prints its results, and leaves nothing behind.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use crate::common::{ENVIRONMENT, USAGE, eventually, finish, left_since, names_in, traces, whole_machine};
 use crate::tools;
 
-/// The smallest row that there is.
+/// The smallest row.
 const ROW: [&str; 2] = ["--only", "unique ops=1000 clients=10 valid"];
 
 #[test]
@@ -24,7 +24,7 @@ fn a_row_is_measured_in_a_process_of_its_own() {
 }
 
 #[test]
-fn another_checker_is_judged_by_its_exit_code_and_ended_at_its_limit() {
+fn other_checkers_report_by_exit_code_and_time_out() {
     let directory = tempfile::tempdir().unwrap();
     let commands =
         ["cp {} copy", "test {model} != register # {}", "exit 2 # {}", "exit 7 # {}", SLEEPING].into_iter();
@@ -86,14 +86,14 @@ fn an_interrupted_measurement_leaves_no_process() {
     }
 }
 
-/// A command that waits for a child of its own, whose number it writes into the file `pid`.
+/// A command that writes the PID of its child to the file `pid`, and waits for it.
 const SLEEPING: &str = "sleep 600 & echo $! > pid; wait # {}";
 
-/// The number of that child while it runs.
+/// Returns that PID while the child is running.
 fn sleeping(directory: &Path) -> Option<String> {
     let pid = fs::read_to_string(directory.join("pid")).ok()?.trim().to_owned();
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // A process that has ended may wait to be reaped.
+    // Ignore zombies.
     stat.rsplit_once(") ").filter(|(_, rest)| !rest.starts_with(['Z', 'X'])).map(|_| pid)
 }
 

@@ -1,5 +1,4 @@
-//! The harness is good if it finds each defect of the store: every campaign of `cargo xtask defects` ends invalid with the defect enabled,
-//! names evidence, and draws it. (That the correct store is valid under faults is in `campaigns.rs`.)
+//! Every defect's campaign ends invalid, with evidence in the report. `tests/campaigns.rs` checks that the correct store is valid.
 
 use std::fs;
 use std::path::Path;
@@ -8,17 +7,17 @@ use crate::common::{ENVIRONMENT, Finished, USAGE, finish, names_in, root, whole_
 use crate::tools;
 use serde_json::Value;
 
-/// How long a campaign may look before the defect counts as missed, in seconds of the campaign's own time.
+/// A defect that takes longer than this to detect counts as missed.
 const BUDGET_S: f64 = 60.0;
 
-/// Real machines interleave the same plan differently each time: a defect counts as missed when so many seeds miss it.
+/// Real runs are not deterministic, so a defect counts as missed only if this many seeds miss it.
 const SEEDS: u64 = 3;
 
 fn run(directory: &Path, arguments: &str) -> Finished {
     finish(&mut tools(directory, arguments))
 }
 
-/// The defects whose files have a campaign on real nodes, by name.
+/// Returns the names of the defects that have a campaign for real nodes.
 fn with_campaign() -> Vec<String> {
     let directory = root().join("store/defects");
     let has_campaign = |file: &String| {
@@ -64,7 +63,7 @@ fn a_table_of_runs_that_failed_is_not_written() {
 }
 
 #[test]
-fn a_table_of_a_part_and_a_command_without_runs_are_refused() {
+fn partial_tables_and_empty_selections_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     for arguments in [
         "--only follower-read --markdown defects.md",
@@ -87,7 +86,7 @@ fn every_defect_is_found_within_its_budget_with_evidence_that_is_drawn() {
     assert_eq!(missed, Vec::<String>::new(), "not found on any of {SEEDS} seeds");
 }
 
-/// Whether a campaign finds its defect; if it does, in time and with a picture that shows where.
+/// Returns whether the campaign finds its defect in time. Asserts that the timeline marks the violation.
 fn is_found(name: &str, seed: u64, directory: &Path) -> bool {
     let arguments = format!("defects --only {name} --seeds 1 --first-seed {seed} --json --no-correct-store");
     let finished = run(directory, &arguments);
