@@ -474,7 +474,7 @@ fn exercised(out: &mut String, facts: &Facts<'_>) {
         .map(|(kind, coverage)| format!("{} {}", count(coverage.not_injected), one_line(kind)))
         .collect();
     if !not_injected.is_empty() {
-        let why = "the nemesis was busy, --outage-budget was spent, or a trigger never fired";
+        let why = "the nemesis was busy, `outage-budget` was spent, or a trigger never fired";
         let _ = writeln!(out, "  not injected: {} ({why})", not_injected.join(", "));
     }
     if let Some(recovery_ms) = facts.recovery_ms.filter(|_| !facts.faults.is_empty()) {

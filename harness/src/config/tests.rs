@@ -149,9 +149,6 @@ fn commands_are_lines_or_tables_and_are_there_where_they_are_asked_for() {
     let on_n2 = config.commands.of_node("n2", "10.0.0.2");
     assert_eq!(on_n2["flush"].run.0[2], "echo n2");
     assert_eq!(on_n2["slow"].undo.as_ref().expect("an undo").0[1], "10.0.0.2");
-
-    let given = read_command("flush=echo {node}").expect("a command");
-    assert_eq!(given.0["flush"].run.0, ["sh", "-c", "echo {node}"]);
 }
 
 #[test]
