@@ -6,7 +6,7 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use common::{Finished, INVALID, binary, finish, labrys, left_since, run, traces, verdict, whole_machine};
 use serde_json::Value;

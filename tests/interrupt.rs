@@ -85,8 +85,10 @@ fn an_interrupted_simulated_run_is_unknown() {
 #[test]
 fn an_interrupted_series_of_simulated_runs_is_unknown() {
     let directory = tempfile::tempdir().unwrap();
-    let child =
-        spawn(directory.path(), "sim --swarm false --time-limit 2s --nemesis none --test-count 1000000 --json");
+    let child = spawn(
+        directory.path(),
+        "sim --swarm false --time-limit 2s --nemesis none --test-count 1000000 --json",
+    );
     eventually(60, "SIGTERM has a handler", || {
         let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap().trim();
