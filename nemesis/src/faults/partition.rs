@@ -194,17 +194,17 @@ pub(super) const KINDS: &[KindSpec] = &[
     .with_stream("partition-mute"),
     KindSpec::new(
         "partition-client-requests",
-        "requests of clients to some nodes are lost (not with --testbed ssh)",
+        "requests of clients to some nodes are lost (not over ssh)",
         |rng, aim| Some(Fault::partition(PartitionShape::ClientRequests(aim.any(rng)?))),
     ),
     KindSpec::new(
         "partition-client-replies",
-        "replies of nodes to clients are lost; the requests take effect (not with --testbed ssh)",
+        "replies of nodes to clients are lost; the requests take effect (not over ssh)",
         |rng, aim| Some(Fault::partition(PartitionShape::ClientReplies(aim.any(rng)?))),
     ),
     KindSpec::new(
         "partition-client-links",
-        "clients and some nodes receive nothing from each other (not with --testbed ssh)",
+        "clients and some nodes receive nothing from each other (not over ssh)",
         |rng, aim| Some(Fault::partition(PartitionShape::ClientLinks(aim.any(rng)?))),
     ),
     KindSpec::sequence(

@@ -65,7 +65,7 @@ impl fmt::Display for MembershipChange {
 pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "membership",
-        "members are removed, demoted, replaced and brought back, leadership is transferred (not with --testbed ssh)",
+        "members are removed, demoted, replaced and brought back, leadership is transferred (not over ssh)",
         |rng, aim| {
             use MembershipChange::{Demote, Remove, Replace, Transfer};
             membership(*[Remove, Demote, Replace, Transfer].choose(rng)?, rng, aim)
@@ -73,25 +73,21 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
     KindSpec::new(
         "membership-remove",
-        "members are removed, and come back as new ones (not with --testbed ssh)",
+        "members are removed, and come back as new ones (not over ssh)",
         |rng, aim| membership(MembershipChange::Remove, rng, aim),
     ),
-    KindSpec::new("membership-demote", "members lose their votes (not with --testbed ssh)", |rng, aim| {
+    KindSpec::new("membership-demote", "members lose their votes (not over ssh)", |rng, aim| {
         membership(MembershipChange::Demote, rng, aim)
     }),
-    KindSpec::new(
-        "membership-replace",
-        "members are replaced at once (not with --testbed ssh)",
-        |rng, aim| membership(MembershipChange::Replace, rng, aim),
-    ),
-    KindSpec::new(
-        "membership-transfer",
-        "another node becomes the leader (not with --testbed ssh)",
-        |rng, aim| membership(MembershipChange::Transfer, rng, aim),
-    ),
+    KindSpec::new("membership-replace", "members are replaced at once (not over ssh)", |rng, aim| {
+        membership(MembershipChange::Replace, rng, aim)
+    }),
+    KindSpec::new("membership-transfer", "another node becomes the leader (not over ssh)", |rng, aim| {
+        membership(MembershipChange::Transfer, rng, aim)
+    }),
     KindSpec::sequence(
         "membership-partitioned",
-        "members are removed, or leadership is transferred, during a partition (not with --testbed ssh)",
+        "members are removed, or leadership is transferred, during a partition (not over ssh)",
         sequences::partitioned_change,
     ),
 ];
