@@ -1,4 +1,4 @@
-//! The program accepts every `labrys` command that appears in the documentation.
+//! The documentation works: the README and the tutorial are executed, all other commands parse, and links resolve.
 
 mod common;
 
@@ -7,7 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use common::{finish, path_with_labrys, root};
+use common::{Finished, finish, path_with_labrys, root};
+use labrys_prerequisites::requires;
 
 fn pages_below(directory: &Path, pages: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(directory).unwrap() {
@@ -30,6 +31,7 @@ fn all_pages() -> Vec<PathBuf> {
         "ARCHITECTURE.md",
         "CONTRIBUTING.md",
         "CHANGELOG.md",
+        "SECURITY.md",
         "store/raft/PAPER.md",
         "store/server/README.md",
         "store/server/OPERATING.md",
@@ -51,10 +53,9 @@ fn the_program_accepts_every_command_of_the_pages() {
     let mut commands = BTreeSet::new();
     for page in all_pages() {
         let text = fs::read_to_string(page).unwrap();
-        let blocks = text.split("```sh\n").skip(1).filter_map(|rest| rest.split("\n```").next());
         // Variables have no value here.
         let lines =
-            blocks.flat_map(str::lines).filter(|line| line.starts_with("labrys ") && !line.contains('$'));
+            blocks(&text, "sh").flat_map(str::lines).filter(|line| line.starts_with("labrys ") && !line.contains('$'));
         commands.extend(lines.filter_map(|line| line.split(" #").next()).map(str::to_owned));
     }
     assert!(commands.len() > 50, "{commands:?}");
@@ -66,4 +67,76 @@ fn the_program_accepts_every_command_of_the_pages() {
     };
     let refused: Vec<String> = commands.into_iter().filter(is_refused).collect();
     assert!(refused.is_empty(), "{refused:#?}");
+}
+
+/// Returns the code blocks of a page that are marked with `language`.
+fn blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
+    let all = page.split("\n```").skip(1).step_by(2);
+    all.filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
+}
+
+/// Runs the shell blocks of a page in one shell, with `home` in place of both the clone and the home directory.
+///
+/// Each command must exit with 0, or with the code in its comment `# exits with N`. Cargo's commands, which build what is being tested, are skipped.
+fn execute(page: &str, home: &Path) -> Finished {
+    std::os::unix::fs::symlink(root().join("docs"), home.join("docs")).unwrap();
+    let lines = blocks(page, "sh").flat_map(str::lines);
+    let steps = lines.filter(|line| !line.is_empty() && !line.starts_with("cargo ")).map(|line| {
+        let code = line.split_once("# exits with ").map_or("0", |(_, code)| code);
+        let quoted = shlex::try_quote(line).unwrap();
+        format!("echo '$' {quoted}\n{line}\ncode=$?; [ $code = {code} ] || {{ echo exit code $code; exit 1; }}\n")
+    });
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &steps.collect::<String>()]).current_dir(home).env("HOME", home);
+    finish(shell.env("PATH", path_with_labrys()).env_remove("GITHUB_ACTIONS")).expect_code(0)
+}
+
+#[requires("etcd", "python3")]
+#[test]
+fn the_readme_works_as_written() {
+    let home = tempfile::tempdir().unwrap();
+    let page = fs::read_to_string(root().join("README.md")).unwrap();
+    fs::write(home.path().join("history.csv"), format!("{}\n", blocks(&page, "csv").next().unwrap())).unwrap();
+    let shown: Vec<&str> = blocks(&page, "text").flat_map(str::lines).collect();
+    execute(&page, home.path()).expect_words(&["✓ VALID"]).expect_words(&shown);
+    assert!(home.path().join("labrys-runs/latest/report/index.html").is_file());
+}
+
+#[requires("python3")]
+#[test]
+fn the_tutorial_works_as_written() {
+    let home = tempfile::tempdir().unwrap();
+    let page = fs::read_to_string(root().join("docs/tutorial.md")).unwrap();
+    let files = ["system.toml", "gate.toml", "server.py"];
+    let files = files.map(|file| fs::read_to_string(root().join("docs/tutorial").join(file)).unwrap());
+    for excerpt in blocks(&page, "toml").chain(blocks(&page, "python")) {
+        assert!(files.iter().any(|file| file.contains(excerpt)), "not in docs/tutorial/:\n{excerpt}");
+    }
+    execute(&page, home.path()).expect_words(&["Stale read on key ", "partition n1 | n2 n3", "read nil"]);
+    let junit = fs::read_to_string(home.path().join("labrys-tutorial/labrys.xml")).unwrap();
+    assert!(junit.contains("partitions") && !junit.contains("<failure"), "{junit}");
+}
+
+/// Returns the anchor that GitHub derives from a heading.
+fn anchor(heading: &str) -> String {
+    let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    text.chars().filter(|character| character.is_alphanumeric() || "-_".contains(*character)).collect()
+}
+
+#[test]
+fn relative_links_resolve() {
+    let mut broken = Vec::new();
+    for page in all_pages() {
+        let text = fs::read_to_string(&page).unwrap();
+        let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, section) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
+            let has_section = |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line) == section);
+            if !(target.exists() && (section.is_empty() || fs::read_to_string(target).is_ok_and(has_section))) {
+                broken.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
 }

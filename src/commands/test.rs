@@ -43,7 +43,7 @@ const MORE_EXAMPLES: &str = "
   labrys test --system nats --bug kv-stale-read     reproduce a published bug
   labrys test --faults labrys-runs/latest/schedule.jsonl
 
-A campaign file accepts the options of a run, and some that have no flag: see docs/faults.md.";
+A campaign file accepts the options of a run, and some that have no flag: see docs/runs.md.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES, after_long_help = format!("{EXAMPLES}{MORE_EXAMPLES}"))]
