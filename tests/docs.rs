@@ -54,8 +54,9 @@ fn the_program_accepts_every_command_of_the_pages() {
     for page in all_pages() {
         let text = fs::read_to_string(page).unwrap();
         // Variables have no value here.
-        let lines =
-            blocks(&text, "sh").flat_map(str::lines).filter(|line| line.starts_with("labrys ") && !line.contains('$'));
+        let lines = blocks(&text, "sh")
+            .flat_map(str::lines)
+            .filter(|line| line.starts_with("labrys ") && !line.contains('$'));
         commands.extend(lines.filter_map(|line| line.split(" #").next()).map(str::to_owned));
     }
     assert!(commands.len() > 50, "{commands:?}");
@@ -84,7 +85,9 @@ fn execute(page: &str, home: &Path) -> Finished {
     let steps = lines.filter(|line| !line.is_empty() && !line.starts_with("cargo ")).map(|line| {
         let code = line.split_once("# exits with ").map_or("0", |(_, code)| code);
         let quoted = shlex::try_quote(line).unwrap();
-        format!("echo '$' {quoted}\n{line}\ncode=$?; [ $code = {code} ] || {{ echo exit code $code; exit 1; }}\n")
+        format!(
+            "echo '$' {quoted}\n{line}\ncode=$?; [ $code = {code} ] || {{ echo exit code $code; exit 1; }}\n"
+        )
     });
     let mut shell = Command::new("sh");
     shell.args(["-c", &steps.collect::<String>()]).current_dir(home).env("HOME", home);
@@ -96,7 +99,8 @@ fn execute(page: &str, home: &Path) -> Finished {
 fn the_readme_works_as_written() {
     let home = tempfile::tempdir().unwrap();
     let page = fs::read_to_string(root().join("README.md")).unwrap();
-    fs::write(home.path().join("history.csv"), format!("{}\n", blocks(&page, "csv").next().unwrap())).unwrap();
+    fs::write(home.path().join("history.csv"), format!("{}\n", blocks(&page, "csv").next().unwrap()))
+        .unwrap();
     let shown: Vec<&str> = blocks(&page, "text").flat_map(str::lines).collect();
     execute(&page, home.path()).expect_words(&["✓ VALID"]).expect_words(&shown);
     assert!(home.path().join("labrys-runs/latest/report/index.html").is_file());
@@ -132,8 +136,10 @@ fn relative_links_resolve() {
         for link in links.filter(|link| !link.contains("://")) {
             let (file, section) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
-            let has_section = |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line) == section);
-            if !(target.exists() && (section.is_empty() || fs::read_to_string(target).is_ok_and(has_section))) {
+            let has_section =
+                |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line) == section);
+            if !(target.exists() && (section.is_empty() || fs::read_to_string(target).is_ok_and(has_section)))
+            {
                 broken.push(format!("{}: {link}", page.display()));
             }
         }
