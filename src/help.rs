@@ -110,7 +110,7 @@ fn with_catalog(command: Command) -> Command {
         let lines = labrys_reports::wrapped(summary, 70, usize::MAX);
         format!("  {name:<28}{}\n", lines.join(&format!("\n{:30}", "")))
     };
-    let kinds: String = FaultKind::all().map(|kind| row(kind.what(), kind.summary())).collect();
+    let kinds: String = FaultKind::all().map(|kind| row(kind.name(), kind.summary())).collect();
     let workloads: String = WORKLOADS.iter().map(|workload| row(workload.name, workload.summary)).collect();
     let examples = command.get_after_long_help().map(ToString::to_string).unwrap_or_default();
     command.after_long_help(format!(

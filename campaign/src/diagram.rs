@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use labrys_harness::config::TestConfig;
-use labrys_harness::memory::half_of_the_memory_bytes;
+use labrys_harness::memory::memory_budget_bytes;
 use labrys_history::{Event, EventKind, History, Process};
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
 use labrys_simulator::Simulated;
@@ -22,7 +22,7 @@ const AFTERMATH_NS: u64 = 5_000_000;
 
 /// Simulates a failing run again with tracing, and draws the messages leading up to its first violation into `file`.
 pub fn draw_failure(config: &TestConfig, file: &Path) -> anyhow::Result<()> {
-    let simulated = simulate(config, half_of_the_memory_bytes(), true)?;
+    let simulated = simulate(config, memory_budget_bytes(), true)?;
     write_file(file, before_violation(config, &simulated))
 }
 

@@ -140,13 +140,13 @@ pub fn size_json(size: &Size) -> serde_json::Value {
 
 /// Returns the checker or property of one of the [`violations`], without the anomaly.
 pub fn checker_of(violation: &Violation) -> &str {
-    violation.of.split('/').next().unwrap_or_default()
+    violation.name.split('/').next().unwrap_or_default()
 }
 
 /// Splits a violation into its distinct anomalies. Keeps the violation itself if it has other evidence, or none.
 fn by_anomaly(violation: Violation, verdict: &Verdict, level: Level) -> Vec<Violation> {
     let matches =
-        |check: &&CheckVerdict| check.checker == violation.of && check.validity == Validity::Invalid;
+        |check: &&CheckVerdict| check.checker == violation.name && check.validity == Validity::Invalid;
     let evidence = verdict.checks.iter().filter(matches).flat_map(CheckVerdict::all_evidence);
     let (mut anomalies, mut has_other_evidence): (Vec<Violation>, bool) = (Vec::new(), false);
     for evidence in evidence.filter(|evidence| level.is_violated_by(evidence)) {
@@ -154,9 +154,9 @@ fn by_anomaly(violation: Violation, verdict: &Verdict, level: Level) -> Vec<Viol
             has_other_evidence = true;
             continue;
         };
-        let of = format!("{}/{}", violation.of, anomaly.name);
-        if anomalies.iter().all(|known| known.of != of) {
-            anomalies.push(Violation { of, what: anomaly.what.clone() });
+        let name = format!("{}/{}", violation.name, anomaly.name);
+        if anomalies.iter().all(|known| known.name != of) {
+            anomalies.push(Violation { name, message: anomaly.message.clone() });
         }
     }
     if has_other_evidence || anomalies.is_empty() {
@@ -212,7 +212,7 @@ mod tests {
         Evidence::Anomaly(IsolationAnomaly {
             name: name.to_owned(),
             violates: vec![violates.to_owned()],
-            what: format!("{name} of T1"),
+            message: format!("{name} of T1"),
             transactions: Vec::new(),
             dependencies: Vec::new(),
             is_shortest: true,
@@ -232,7 +232,7 @@ mod tests {
         let level = Level::named("snapshot-isolation").expect("a level");
         let violations = violations(&Verdict::of(vec![check]), level);
         assert!(violations.iter().all(|violation| checker_of(violation) == "isolation"));
-        violations.into_iter().map(|violation| violation.of).collect()
+        violations.into_iter().map(|violation| violation.name).collect()
     }
 
     #[test]
@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn each_anomaly_that_the_level_excludes_is_a_violation_once() {
         let lost = || anomaly("lost-update", "snapshot-isolation");
-        let other = || Evidence::Broken { what: "two leaders".to_owned(), events: Vec::new() };
+        let other = || Evidence::Broken { message: "two leaders".to_owned(), events: Vec::new() };
         assert_eq!(names(Vec::new()), ["isolation"]);
         assert_eq!(names(vec![other()]), ["isolation"]);
         let several =

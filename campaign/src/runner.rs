@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use labrys_checker::Budget;
 use labrys_harness::config::{ConfigError, SIMULATOR, TestConfig, TestOptions};
-use labrys_harness::memory::half_of_the_memory_bytes;
+use labrys_harness::memory::memory_budget_bytes;
 use labrys_harness::system::System;
 use labrys_history::write_json_lines;
 use labrys_seed::Seed;
@@ -35,7 +35,7 @@ impl Runner {
         on_result: impl Fn(&RunResult) + Sync,
     ) -> Vec<RunResult> {
         let jobs = jobs_for(options, series.jobs, series.seeds.remaining());
-        let memory_bytes = half_of_the_memory_bytes() / usize::try_from(jobs).unwrap_or(1).max(1);
+        let memory_bytes = memory_budget_bytes() / usize::try_from(jobs).unwrap_or(1).max(1);
         let mut results = series.execute(jobs, |seed| {
             let result = match is_simulated(options) {
                 true => self.run_simulated(options, seed, memory_bytes),

@@ -13,7 +13,7 @@ use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
 use crate::config::{ATTACHED, ClockBy, SSH, TestConfig};
 use crate::faults::planned;
 use crate::run_directory::RunDirectory;
-use crate::system::{Cluster, Needs, NodeClock, RunningCluster, System, find_programs, not_found};
+use crate::system::{Cluster, ClusterSettings, NodeClock, AttachedCluster, System, find_programs, not_found};
 
 pub(crate) struct Deployment {
     pub testbed: Testbed,
@@ -90,9 +90,9 @@ fn build_testbed(
     }
 }
 
-fn running_cluster(config: &TestConfig) -> RunningCluster {
+fn running_cluster(config: &TestConfig) -> AttachedCluster {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    RunningCluster {
+    AttachedCluster {
         ports: config.hosts.machines.iter().take(config.nodes).map(Machine::client_port).collect(),
         seed: config.seed.fork("running-cluster").fork_index(now.as_nanos() as u64),
     }
@@ -112,7 +112,7 @@ fn set_up(
     let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
     // In an attached cluster, the agents only inject faults.
     let machines = testbed.machines.as_ref().filter(|_| config.testbed != ATTACHED);
-    let needs = Needs {
+    let settings = ClusterSettings {
         program: machines.and_then(|machines| machines.program.clone()).unwrap_or(program),
         options: config.option.clone(),
         consistency: config.consistency.clone(),
@@ -132,7 +132,7 @@ fn set_up(
         Disks::start(testbed.hosts.clone(), &program, config.disk)
     };
     let disks = disk_faults.then(start_disks).transpose()?;
-    Ok((disks, Arc::new(Cluster::new(system, testbed.hosts.clone(), &needs)?)))
+    Ok((disks, Arc::new(Cluster::new(system, testbed.hosts.clone(), &settings)?)))
 }
 
 fn node_clock(by: ClockBy) -> Result<NodeClock> {

@@ -27,11 +27,11 @@ pub(crate) async fn liveness(
     config: &TestConfig,
     stop: &Stop,
 ) -> Result<Option<Value>> {
-    let (cut, is_of_leader) = (config.inbound_cut, config.inbound_cut == InboundCut::Leader);
+    let (cut, targets_leader) = (config.inbound_cut, config.inbound_cut == InboundCut::Leader);
     // The cached node status may predate the recovery, by seconds on a busy machine.
     let node = wait(cluster, config.recovery_timeout, |signals| {
         let leader = newest_leader(signals)?;
-        config.node_names().into_iter().find(|node| (*node == leader) == is_of_leader)
+        config.node_names().into_iter().find(|node| (*node == leader) == targets_leader)
     });
     let node = tokio::select! {
         node = node => node,
@@ -47,8 +47,8 @@ pub(crate) async fn liveness(
     if cut == InboundCut::Removed
         && !tokio::task::block_in_place(|| remove(faults, target, config.recovery_timeout, stop))?
     {
-        let what = format!("{}, and the other nodes did not remove it", cut.in_words(&node));
-        return Ok((!stop.is_requested()).then(|| outcome(false, what)));
+        let message = format!("{}, and the other nodes did not remove it", cut.describe(&node));
+        return Ok((!stop.is_requested()).then(|| outcome(false, message)));
     }
 
     let stable = config.failover_time.saturating_mul(InboundCut::STABLE_FAILOVER_TIMES);
@@ -59,29 +59,29 @@ pub(crate) async fn liveness(
             (term, since) = (signals.newest_term_led, Instant::now());
         }
         newest_leader(signals)
-            .filter(|leader| if is_of_leader { *leader != node } else { since.elapsed() >= stable })
+            .filter(|leader| if targets_leader { *leader != node } else { since.elapsed() >= stable })
     });
     let leader = tokio::select! {
         leader = leader => leader,
         () = stop.requested() => return Ok(None),
     };
     let seconds = begin.elapsed().as_secs_f64();
-    let what = match &leader {
-        Some(leader) if is_of_leader => {
-            format!("{}, and {leader} led after {seconds:.1} s", cut.in_words(&node))
+    let message = match &leader {
+        Some(leader) if targets_leader => {
+            format!("{}, and {leader} led after {seconds:.1} s", cut.describe(&node))
         }
         Some(leader) => format!(
             "{}, and {leader} stayed the leader for {:.1} s",
-            cut.in_words(&node),
+            cut.describe(&node),
             stable.as_secs_f64()
         ),
-        None => format!("{} within {seconds:.0} s. See docs/faults.md#liveness", cut.failure(&node)),
+        None => format!("{} within {seconds:.0} s. See docs/faults.md#liveness", cut.describe_failure(&node)),
     };
-    Ok(Some(outcome(leader.is_some(), what)))
+    Ok(Some(outcome(leader.is_some(), message)))
 }
 
-fn outcome(has_passed: bool, what: String) -> Value {
-    Value::fields([("passed", Value::Bool(has_passed)), ("what", Value::from(what))])
+fn outcome(has_passed: bool, message: String) -> Value {
+    Value::fields([("passed", Value::Bool(has_passed)), ("what", Value::from(message))])
 }
 
 /// Returns whether the cluster removes the node in time. Retries, because the nemesis waits only briefly for a

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Returns half of the available memory: the smaller of `MemTotal` and all cgroup limits. Returns 1 GiB if neither is
 /// known.
-pub fn half_of_the_memory_bytes() -> usize {
+pub fn memory_budget_bytes() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     let bytes = available_bytes(&read).map_or(2 << 30, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     bytes / 2
@@ -117,6 +117,6 @@ mod tests {
 
     #[test]
     fn this_machine_has_memory() {
-        assert!(half_of_the_memory_bytes() > 1 << 20);
+        assert!(memory_budget_bytes() > 1 << 20);
     }
 }

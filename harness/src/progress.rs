@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// The phase of a run.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     #[default]
@@ -34,7 +34,7 @@ impl fmt::Display for Phase {
 }
 
 /// A snapshot of a run's state.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     pub phase: Phase,

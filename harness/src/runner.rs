@@ -26,14 +26,14 @@ use crate::config::{ConfigError, InboundCut, TestConfig};
 use crate::deployment::Deployment;
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
-    FaultDriver, NemesisProcess, NemesisSetup, OutageBudget, PlannedFaults, Unmet, planned, unplanned_faults,
+    FaultDriver, NemesisProcess, NemesisSetup, OutageBudget, PlannedFaults, SkippedFaults, planned, unplanned_faults,
 };
 use crate::interpreter::{
     Components, Counters, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,
 };
 use crate::interrupt;
 use crate::liveness::liveness;
-use crate::memory::half_of_the_memory_bytes;
+use crate::memory::memory_budget_bytes;
 use crate::progress::{Phase, Progress};
 use crate::run_directory::RunDirectory;
 use crate::system::{
@@ -216,7 +216,7 @@ struct ActiveRun {
     fail_fast: Option<Arc<FailFast>>,
     interpreter: Interpreter,
     generator: BoxGenerator,
-    unmet: Unmet,
+    skipped_faults: SkippedFaults,
     final_generator: Option<BoxGenerator>,
     /// The task that records observations, and the token that stops it.
     observer: Option<(JoinHandle<Result<()>>, Stop)>,
@@ -246,7 +246,7 @@ impl ActiveRun {
         };
         let limits = fail_fast::Limits {
             time_limit: config.check_time_limit,
-            memory_limit_bytes: half_of_the_memory_bytes() / 2,
+            memory_limit_bytes: memory_budget_bytes() / 2,
         };
         let fail_fast = (config.fail_fast && FailFast::supports(model))
             .then(|| FailFast::start(recorder.clone(), model, limits, stop.clone()))
@@ -275,13 +275,13 @@ impl ActiveRun {
             // With explicit faults, none may be skipped.
             .preserve_spacing(config.faults.0.is_empty())
             .within(OutageBudget::of(config));
-        let unmet = steps.unmet();
+        let skipped_faults = steps.skipped_faults();
         Ok(ActiveRun {
             recorder,
             fail_fast,
             interpreter: Interpreter::new(&interpreter_config, components),
             generator: any(vec![generator, steps.boxed()]).boxed(),
-            unmet,
+            skipped_faults,
             final_generator,
             observer: Some((observer, end)),
             faults,
@@ -301,8 +301,8 @@ impl ActiveRun {
     }
 
     fn record_skipped_faults(&self, warnings: &mut Vec<String>) -> Result<()> {
-        for fault in self.unmet.faults() {
-            self.record_observation("fault-not-injected", Unmet::describe(&fault))?;
+        for fault in self.skipped_faults.faults() {
+            self.record_observation("fault-not-injected", SkippedFaults::describe(&fault))?;
             let Some(trigger) = fault.trigger else { continue };
             warnings.push(format!(
                 "fault {} ({}) was not injected: its trigger ({trigger}) did not occur after {} ms. Use \
@@ -490,7 +490,7 @@ fn start_nemesis(
     let known = daemons.values().find_map(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
     let view = View {
         nodes: config.node_names(),
-        commands: config.commands.own_names(),
+        commands: config.commands.custom_names(),
         failpoints: known.map(FailpointCommands::all).unwrap_or_default(),
         ..View::default()
     };
@@ -557,7 +557,7 @@ pub fn check_recorded_run(config: &TestConfig, directory: &RunDirectory) -> Resu
     let clock = || started.elapsed();
     let budget = Budget::unlimited()
         .with_time_limit(&clock, config.check_time_limit)
-        .with_memory_limit_bytes(half_of_the_memory_bytes());
+        .with_memory_limit_bytes(memory_budget_bytes());
     check_run(config, &history, budget)
 }
 

@@ -125,8 +125,8 @@ impl<'t> Object<'t> {
         if is_porcupine && !self.has(Role::Function) {
             return Some(Format::Porcupine);
         }
-        let of_all = ["index", "process", "f", "key", "value", "error"];
-        let has_others = self.fields.iter().any(|field| !of_all.contains(&&*field.name));
+        let kind_for_all = ["index", "process", "f", "key", "value", "error"];
+        let has_others = self.fields.iter().any(|field| !kind_for_all.contains(&&*field.name));
         (is_ours || has_others).then_some(Format::Json)
     }
 }

@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tempfile::TempDir;
 
 use crate::evidence::{Effect, Observation};
-use crate::faketime::ClockMeans;
+use crate::faketime::ClockMechanism;
 use crate::faults::{Fault, Nodes};
 use crate::host::{DaemonSpec, Host, HostError, ProcessIdentity, ProcessState, Signal};
 use crate::kinds::FaultKind;
-use crate::machine_clock::carry_out;
+use crate::machine_clock::execute;
 use crate::machine_clock::fake::FakeMachine;
 use crate::protocol::{ActiveFault, FaultReport};
 
@@ -110,7 +110,7 @@ pub(crate) fn daemon_spec() -> DaemonSpec {
         directory: PathBuf::from("/var/store"),
         log_file: PathBuf::from("/var/store/log"),
         port: Some(7000),
-        clock: Some(ClockMeans::File(PathBuf::from(CLOCK_FILE))),
+        clock: Some(ClockMechanism::File(PathBuf::from(CLOCK_FILE))),
         ..DaemonSpec::default()
     }
 }
@@ -293,7 +293,7 @@ impl Host for FakeHost {
             ("move-clock", ["here", words @ ..]) => {
                 let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
                 let (notes, machine) = machine_of(&mut state);
-                let done = carry_out(notes.path(), machine, &words);
+                let done = execute(notes.path(), machine, &words);
                 done.map_err(|error| self.error(&command, &error.to_string()))?
             }
             ("count", [what]) => {

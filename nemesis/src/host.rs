@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::commands::Commands;
-use crate::faketime::ClockMeans;
+use crate::faketime::ClockMechanism;
 
 /// The `/proc` directory that describes the network namespace of the reading thread.
 pub const NETWORK_FILES: &str = "/proc/thread-self/net";
@@ -76,7 +76,7 @@ pub struct DaemonSpec {
     /// The TCP port on which it serves clients, if known. Kills and pauses are verified against it.
     pub port: Option<u16>,
     /// How its clock is controlled. Required for clock faults.
-    pub clock: Option<ClockMeans>,
+    pub clock: Option<ClockMechanism>,
     /// The directory of its persistent state. Required for restart faults.
     pub data_directory: Option<PathBuf>,
     /// Its administrative commands. Required for application and membership faults.
@@ -90,8 +90,8 @@ impl DaemonSpec {
     /// [`Libfaketime::prepare`](crate::Libfaketime::prepare) before starting it.
     pub fn environment(&self) -> Vec<(String, String)> {
         let mut environment = self.env.clone();
-        let Some(ClockMeans::Libfaketime(means)) = &self.clock else { return environment };
-        for (name, value) in means.environment() {
+        let Some(ClockMechanism::Libfaketime(libfaketime)) = &self.clock else { return environment };
+        for (name, value) in libfaketime.environment() {
             match environment.iter_mut().find(|(known, _)| *known == name) {
                 Some((_, known)) if name == "LD_PRELOAD" => *known = format!("{value}:{known}"),
                 Some((_, known)) => *known = value,

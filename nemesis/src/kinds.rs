@@ -56,7 +56,7 @@ impl KindSpec {
 static NONE: KindSpec = KindSpec::new("none", "no faults", |_, _| None);
 
 /// Returns all kinds, in the order of the help text.
-pub(crate) fn rows() -> impl Iterator<Item = &'static KindSpec> {
+pub(crate) fn specs() -> impl Iterator<Item = &'static KindSpec> {
     [&NONE].into_iter().chain(Family::ALL.into_iter().flat_map(Family::kinds))
 }
 
@@ -83,13 +83,13 @@ impl TargetChooser<'_> {
         }
     }
 
-    /// Returns the user's target, or `usual`.
-    pub fn or(&self, usual: Target) -> Target {
-        self.target.cloned().unwrap_or(usual)
+    /// Returns the user's target, or `default`.
+    pub fn or(&self, default: Target) -> Target {
+        self.target.cloned().unwrap_or(default)
     }
 
     /// Returns the user's target, or a minority. For faults under which a correct store may stop a node.
-    pub fn few(&self) -> Target {
+    pub fn or_minority(&self) -> Target {
         self.or(if self.nodes < 3 { Target::One } else { Target::Minority })
     }
 }
@@ -97,7 +97,7 @@ impl TargetChooser<'_> {
 /// A fault kind with an optional target: `kill` hits random nodes, `kill:leader` the leader.
 #[derive(Clone)]
 pub struct FaultKind {
-    row: &'static KindSpec,
+    spec: &'static KindSpec,
     target: Option<Target>,
 }
 
@@ -105,7 +105,7 @@ serde_as_string!(FaultKind);
 
 impl PartialEq for FaultKind {
     fn eq(&self, other: &FaultKind) -> bool {
-        self.what() == other.what() && self.target == other.target
+        self.name() == other.name() && self.target == other.target
     }
 }
 
@@ -114,12 +114,12 @@ impl Eq for FaultKind {}
 impl FaultKind {
     /// Returns every kind without a target, in the order of the help text.
     pub fn all() -> impl Iterator<Item = FaultKind> {
-        rows().map(|row| FaultKind { row, target: None })
+        specs().map(|spec| FaultKind { spec, target: None })
     }
 
     /// Returns the name without the target.
-    pub fn what(&self) -> &'static str {
-        self.row.name
+    pub fn name(&self) -> &'static str {
+        self.spec.name
     }
 
     /// Returns the user's target, if any.
@@ -129,51 +129,51 @@ impl FaultKind {
 
     /// Returns a short description for help texts.
     pub fn summary(&self) -> &'static str {
-        self.row.summary
+        self.spec.summary
     }
 
     /// Returns the label of its random stream. Labels must stay stable, or seeds would plan other faults.
     pub(crate) fn stream(&self) -> String {
         match &self.target {
-            None => self.row.stream.to_owned(),
-            Some(Target::Minority) if self.what() == "partition" => "partition-majority-minority".to_owned(),
-            Some(target) => format!("{}-{target}", self.row.stream),
+            None => self.spec.stream.to_owned(),
+            Some(Target::Minority) if self.name() == "partition" => "partition-majority-minority".to_owned(),
+            Some(target) => format!("{}-{target}", self.spec.stream),
         }
     }
 
     /// Returns the family of its faults, or of the main faults of a sequence; `None` for `none`.
     pub fn family(&self) -> Option<Family> {
-        Family::ALL.into_iter().find(|family| self.what().starts_with(family.name()))
+        Family::ALL.into_iter().find(|family| self.name().starts_with(family.name()))
     }
 
     /// Returns whether it generates several faults per window.
     pub(crate) fn is_sequence(&self) -> bool {
-        matches!(self.row.generate, Generate::Sequence(_))
+        matches!(self.spec.generate, Generate::Sequence(_))
     }
 
     /// Returns whether the simulator does not support it.
     pub fn needs_real_nodes(&self) -> bool {
-        self.what() == "disk-read-errors" || self.family().is_some_and(Family::needs_real_nodes)
+        self.name() == "disk-read-errors" || self.family().is_some_and(Family::needs_real_nodes)
     }
 
     /// Returns whether it cuts client links, which requires a network namespace of the clients' own.
-    pub fn is_of_clients(&self) -> bool {
-        self.what().starts_with("partition-client-")
+    pub fn cuts_client_links(&self) -> bool {
+        self.name().starts_with("partition-client-")
     }
 
     /// Returns whether agents, each acting only on its own node, can apply it.
-    pub fn is_for_agents(&self) -> bool {
-        !self.is_of_clients() && self.family() != Some(Family::Membership)
+    pub fn is_supported_by_agents(&self) -> bool {
+        !self.cuts_client_links() && self.family() != Some(Family::Membership)
     }
 
     /// Returns `false` for the kinds that need more drift than a machine's clock supports.
-    pub fn is_for_machine_clocks(&self) -> bool {
-        !["clock-skew", "clock-strobe", "clock-partitioned"].contains(&self.what())
+    pub fn is_supported_by_machine_clocks(&self) -> bool {
+        !["clock-skew", "clock-strobe", "clock-partitioned"].contains(&self.name())
     }
 
     /// Generates the faults of one window. Empty for `none`, and if the cluster is too small.
     pub fn generate(&self, rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
-        match self.row.generate {
+        match self.spec.generate {
             _ if window.node_count == 0 => Vec::new(),
             Generate::One(generate) => {
                 let aim = TargetChooser { nodes: window.node_count, target: self.target.as_ref() };
@@ -198,16 +198,16 @@ impl FromStr for FaultKind {
         let text = text.trim();
         let unknown = |problem: &str| format!("unknown fault kind `{text}`; {problem}");
         let (name, target) = text.split_once(':').map_or((text, None), |(name, target)| (name, Some(target)));
-        let row = rows().find(|row| row.name == name).ok_or_else(|| {
+        let spec = specs().find(|spec| spec.name == name).ok_or_else(|| {
             let similarity = |known: &str| strsim::jaro_winkler(name, known);
-            let closest = rows().map(|row| row.name).max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+            let closest = specs().map(|spec| spec.name).max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
             unknown(&format!(
                 "the closest is `{}`, and `labrys test --help` lists all",
                 closest.unwrap_or_default()
             ))
         })?;
         let target = target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
-        let kind = FaultKind { row, target };
+        let kind = FaultKind { spec, target };
         if kind.target.is_some() && !kind.takes_target() {
             return Err(format!("`{text}`: `{name}` chooses its nodes itself; leave the target out"));
         }
@@ -223,7 +223,7 @@ impl fmt::Debug for FaultKind {
 
 impl fmt::Display for FaultKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.what())?;
+        formatter.write_str(self.name())?;
         self.target.iter().try_for_each(|target| write!(formatter, ":{target}"))
     }
 }
@@ -249,9 +249,9 @@ mod tests {
             assert_eq!(serde_json::from_str::<FaultKind>(&json).unwrap(), kind);
             let windows: Vec<_> = (0..30).map(|_| kind.generate(&mut rng, window(5))).collect();
             let is_empty = windows.iter().any(Vec::is_empty);
-            assert_eq!(is_empty, kind.what() == "none", "five nodes have every fault, but {kind}");
+            assert_eq!(is_empty, kind.name() == "none", "five nodes have every fault, but {kind}");
             // A testbed that supports a kind's family supports these too.
-            let supporting = match kind.what() {
+            let supporting = match kind.name() {
                 "pause-partitioned" | "clock-partitioned" => vec![Family::Partition],
                 "membership-partitioned" => vec![Family::Partition, Family::Kill],
                 "power-cut-staggered" | "power-cut-syncing" | "power-cut-loop" => vec![Family::Disk],
@@ -270,9 +270,9 @@ mod tests {
         let page = include_str!("../../docs/faults.md");
         for kind in FaultKind::all().skip(1) {
             // After a family's first kind, the others may be listed by suffix only.
-            let rest = kind.family().and_then(|family| kind.what().strip_prefix(family.name()));
+            let rest = kind.family().and_then(|family| kind.name().strip_prefix(family.name()));
             let has = |name: &str| !name.is_empty() && page.contains(&format!("`{name}`"));
-            assert!(has(kind.what()) || rest.is_some_and(has), "docs/faults.md has no `{}`", kind.what());
+            assert!(has(kind.name()) || rest.is_some_and(has), "docs/faults.md has no `{}`", kind.name());
         }
     }
 
@@ -334,7 +334,7 @@ mod tests {
     fn a_single_node_is_never_partitioned_and_no_nodes_have_no_faults() {
         let mut rng = Seed(3).rng();
         for kind in FaultKind::all() {
-            let cuts_nodes = |part: &SequenceStep| matches!(&part.fault, Fault::Partition(cut) if !cut.shape.is_of_clients());
+            let cuts_nodes = |part: &SequenceStep| matches!(&part.fault, Fault::Partition(cut) if !cut.shape.cuts_client_links());
             assert!(!kind.generate(&mut rng, window(1)).iter().any(cuts_nodes), "{kind}");
             assert_eq!(kind.generate(&mut rng, window(0)), []);
         }

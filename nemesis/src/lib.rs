@@ -50,11 +50,11 @@ pub use cpu_limiter::limit_cpu;
 pub use disk::{DiskError, DiskKind, Lost, errors_file, run_disk, start_disk, stop_disk};
 pub use engine::{Engine, Programs, heal};
 pub use evidence::{Effect, Evidence, Limit, LimitMechanism, NodeFailure, Observation, Step};
-pub use faketime::{ClockMeans, LIBFAKETIME_FIX, Libfaketime, find_libfaketime};
+pub use faketime::{ClockMechanism, LIBFAKETIME_FIX, Libfaketime, find_libfaketime};
 pub use faults::{
     CLIENTS, ClockChange, Cut, DiskFault, Family, Fault, Link, LinkFault, MembershipChange, Nodes,
-    PartitionShape, PlannedCut, PowerLoss, PressedProcess, ResourceFault, RestartData,
-    machine_clock_objection, may_end_of_memory, pressed_file, remove_control_groups, try_partition,
+    PartitionShape, PlannedCut, PowerLoss, MemoryLimitRecord, ResourceFault, RestartData,
+    why_unsupported_by_machine_clock, may_have_run_out_of_memory, memory_limits_file, remove_control_groups, try_partition,
 };
 pub use host::{DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal};
 pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};
@@ -62,12 +62,12 @@ pub use kinds::FaultKind;
 pub use lines::FileError;
 pub use packets::{MOST_BACKLOG_MS, grown_delay_ms, hold_packets};
 pub use planner::{MINIMUM_INTERVAL_MS, PlanConfig, Schedule, Scheduled, kinds_without_faults, plan};
-pub use poll::Patience;
+pub use poll::Timeouts;
 pub use protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};
 pub use record::{InjectedFault, ScheduleWriter, read_schedule};
 pub use replay::{FaultList, TimedFault};
 pub use resolve::{Resolver, View, resolve};
 pub use sequences::Window;
-pub use serve::{ServeConfig, begin_urgent_session, outlive_the_terminal, serve};
+pub use serve::{ServeConfig, start_high_priority_session, ignore_terminal_signals, serve};
 pub use target::{Target, is_reserved};
-pub use trigger::{Condition, Happening, Trigger};
+pub use trigger::{Condition, TriggerEvent, Trigger};

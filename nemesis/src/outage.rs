@@ -222,7 +222,7 @@ fn nodes_lost(fault: &Fault, config: &PlanConfig) -> usize {
     let target = fault.target().map_or(0, |target| max_nodes(target, count));
     match fault {
         Fault::Partition(cut) => match &cut.shape {
-            shape if shape.is_of_clients() => 0,
+            shape if shape.cuts_client_links() => 0,
             PartitionShape::Halves
             | PartitionShape::Bridge
             | PartitionShape::MajoritiesRing
@@ -255,7 +255,7 @@ fn leaderless_ms(fault: &Fault, duration_ms: u64, failover_ms: u64) -> u64 {
     match fault {
         _ if !hits_leader => 0,
         // The leader stays in office, so there is no failover.
-        Fault::Partition(cut) if cut.shape.is_of_clients() => duration_ms,
+        Fault::Partition(cut) if cut.shape.cuts_client_links() => duration_ms,
         // The old leader returns as a follower.
         Fault::Kill { .. } | Fault::PowerCut { .. } | Fault::Membership { .. } => failover_ms,
         _ => duration_ms.min(failover_ms),

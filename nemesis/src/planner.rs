@@ -305,7 +305,7 @@ fn window_of_turn(kind: &FaultKind, seed: Seed, config: &PlanConfig, at_ms: u64)
 pub fn kinds_without_faults(seed: Seed, config: &PlanConfig) -> Vec<(FaultKind, &'static str)> {
     let planned = plan_kinds(seed, config);
     let has_none = |kind: &&FaultKind| !planned.iter().any(|(position, _)| config.kinds[*position] == **kind);
-    let missing = config.kinds.iter().filter(|kind| kind.what() != "none").filter(has_none);
+    let missing = config.kinds.iter().filter(|kind| kind.name() != "none").filter(has_none);
     missing.map(|kind| (kind.clone(), why_without_faults(kind, seed, config))).collect()
 }
 
@@ -593,7 +593,7 @@ mod tests {
             (without_outages, "kill", "`outage-budget` does not allow"),
         ] {
             let [(kind, why)] = &kinds_without_faults(Seed(1), &config)[..] else { panic!("{config:?}") };
-            assert!(kind.what() == missing && why.contains(reason), "{kind}: {why}");
+            assert!(kind.name() == missing && why.contains(reason), "{kind}: {why}");
         }
     }
 
@@ -675,7 +675,7 @@ mod tests {
             for kind in &config.kinds {
                 let alone = plan(Seed(seed), &PlanConfig { kinds: vec![kind.clone()], ..unlimited.clone() });
                 let is_named = missing.iter().any(|(named, _)| named == kind);
-                prop_assert_eq!(alone.faults.is_empty(), is_named || kind.what() == "none");
+                prop_assert_eq!(alone.faults.is_empty(), is_named || kind.name() == "none");
                 // Single faults of one kind must not overlap.
                 let window = Window { node_count: 5, duration_ms: 1_000 };
                 if kind.generate(&mut Seed(seed).rng(), window).len() == 1 {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The timeouts and retry limits of the nemesis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Patience {
+pub struct Timeouts {
     /// Timeout for an effect to show, e.g. for a process to stop or exit.
     pub settle_ms: u64,
     /// Polling interval.
@@ -22,7 +22,7 @@ pub struct Patience {
 }
 
 fn undo_ms() -> u64 {
-    Patience::default().undo_ms
+    Timeouts::default().undo_ms
 }
 
 /// Returns the time of CLOCK_MONOTONIC, which all processes of the machine share.
@@ -37,13 +37,13 @@ pub(crate) fn wait_until_us(at_us: u64, at_most: Duration) {
     std::thread::sleep(Duration::from_micros(at_us.saturating_sub(machine_us())).min(at_most));
 }
 
-impl Default for Patience {
+impl Default for Timeouts {
     fn default() -> Self {
-        Patience { settle_ms: 5_000, poll_ms: 2, undo_attempts: 20, retry_ms: 250, undo_ms: 15_000 }
+        Timeouts { settle_ms: 5_000, poll_ms: 2, undo_attempts: 20, retry_ms: 250, undo_ms: 15_000 }
     }
 }
 
-impl Patience {
+impl Timeouts {
     /// Polls `condition` until it returns a value; `None` after `settle_ms`. Polls at least once.
     #[allow(clippy::disallowed_methods, reason = "waiting is what this module is for")]
     pub(crate) fn wait_for<T, E>(

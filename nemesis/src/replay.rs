@@ -10,7 +10,7 @@ use crate::lines::FileError;
 use crate::planner::{Schedule, Scheduled};
 use crate::record::{InjectedFault, read_schedule};
 use crate::target::Target;
-use crate::trigger::{Condition, Happening, Trigger};
+use crate::trigger::{Condition, TriggerEvent, Trigger};
 
 /// A fault with its timing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub struct TimedFault {
     pub duration_ms: u64,
     /// Delays the start until this event occurs after `at_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after: Option<Happening>,
+    pub after: Option<TriggerEvent>,
     /// Keeps the fault active while this condition holds after `at_ms`.
     #[serde(default, rename = "while", skip_serializing_if = "Option::is_none")]
     pub during: Option<Condition>,
@@ -46,7 +46,7 @@ impl TimedFault {
 impl From<Scheduled> for TimedFault {
     fn from(planned: Scheduled) -> TimedFault {
         let (after, during) = match planned.trigger {
-            Some(Trigger::After(happening)) => (Some(happening), None),
+            Some(Trigger::After(event)) => (Some(event), None),
             Some(Trigger::While(condition)) => (None, Some(condition)),
             None => (None, None),
         };
@@ -120,7 +120,7 @@ impl FaultList {
         if timed.after.is_some() && timed.during.is_some() {
             return Some("after, while: a fault can have only one of them".to_owned());
         }
-        let (Happening::FaultApplied(other) | Happening::FaultUndone(other)) = timed.after? else {
+        let (TriggerEvent::FaultApplied(other) | TriggerEvent::FaultUndone(other)) = timed.after? else {
             return None;
         };
         let exists = usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
@@ -256,7 +256,7 @@ drift-percent = -50
         let nobody = Fault::Kill { target: Target::Named(Vec::new()) };
         list.0.push(TimedFault::at(70, 5, nobody));
         assert_eq!(list.first_out_of_range().unwrap(), "fault 3 (kill at 70 ms): target: it selects no node");
-        let after = Some(Happening::FaultUndone(3));
+        let after = Some(TriggerEvent::FaultUndone(3));
         list.0[2] = TimedFault { after, ..TimedFault::at(70, 5, Fault::Kill { target: Target::All }) };
         let problem = list.first_out_of_range().unwrap();
         assert!(problem.contains("after: fault 3 is not another one of the 3"), "{problem}");

@@ -314,11 +314,11 @@ mod tests {
 
     use super::*;
     use crate::faults::PlannedCut;
-    use crate::kinds::{Generate, rows};
+    use crate::kinds::{Generate, specs};
 
     fn sequences() -> impl Iterator<Item = (&'static str, fn(&mut Rng, Window) -> Vec<SequenceStep>)> {
-        rows().filter_map(|row| match row.generate {
-            Generate::Sequence(generate) => Some((row.name, generate)),
+        specs().filter_map(|spec| match spec.generate {
+            Generate::Sequence(generate) => Some((spec.name, generate)),
             Generate::One(_) => None,
         })
     }

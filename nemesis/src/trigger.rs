@@ -16,14 +16,14 @@ use crate::lines::serde_as_string;
 #[serde(rename_all = "kebab-case")]
 pub enum Trigger {
     /// The fault starts when this event occurs.
-    After(Happening),
+    After(TriggerEvent),
     /// The fault is active while this condition holds.
     While(Condition),
 }
 
 /// An event that can trigger a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Happening {
+pub enum TriggerEvent {
     /// A leader appears in a term higher than any seen before.
     NewLeader,
     /// This many client operations have failed or have an unknown outcome.
@@ -45,20 +45,20 @@ pub enum Condition {
     NoLeader,
 }
 
-serde_as_string!(Happening);
+serde_as_string!(TriggerEvent);
 serde_as_string!(Condition);
 
-const HAPPENINGS: &str = "`new leader elected`, `100 operations failed`, `100 operations completed`, `fault 1 applied` or `fault 1 undone`";
+const EVENTS: &str = "`new leader elected`, `100 operations failed`, `100 operations completed`, `fault 1 applied` or `fault 1 undone`";
 const CONDITIONS: &str = "`snapshot in flight` or `no leader`";
 
-impl fmt::Display for Happening {
+impl fmt::Display for TriggerEvent {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Happening::NewLeader => formatter.write_str("new leader elected"),
-            Happening::OperationsFailed(number) => write!(formatter, "{number} operations failed"),
-            Happening::OperationsCompleted(number) => write!(formatter, "{number} operations completed"),
-            Happening::FaultApplied(number) => write!(formatter, "fault {number} applied"),
-            Happening::FaultUndone(number) => write!(formatter, "fault {number} undone"),
+            TriggerEvent::NewLeader => formatter.write_str("new leader elected"),
+            TriggerEvent::OperationsFailed(number) => write!(formatter, "{number} operations failed"),
+            TriggerEvent::OperationsCompleted(number) => write!(formatter, "{number} operations completed"),
+            TriggerEvent::FaultApplied(number) => write!(formatter, "fault {number} applied"),
+            TriggerEvent::FaultUndone(number) => write!(formatter, "fault {number} undone"),
         }
     }
 }
@@ -75,27 +75,27 @@ impl fmt::Display for Condition {
 impl fmt::Display for Trigger {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trigger::After(happening) => write!(formatter, "after {happening}"),
+            Trigger::After(event) => write!(formatter, "after {event}"),
             Trigger::While(condition) => write!(formatter, "while {condition}"),
         }
     }
 }
 
-impl FromStr for Happening {
+impl FromStr for TriggerEvent {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Happening, String> {
+    fn from_str(text: &str) -> Result<TriggerEvent, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let number = |word: &str| word.parse().ok().filter(|number| *number > 0);
-        let happening = match words[..] {
-            ["new", "leader", "elected"] => Some(Happening::NewLeader),
-            [many, "operations", "failed"] => number(many).map(Happening::OperationsFailed),
-            [many, "operations", "completed"] => number(many).map(Happening::OperationsCompleted),
-            ["fault", which, "applied"] => number(which).map(Happening::FaultApplied),
-            ["fault", which, "undone"] => number(which).map(Happening::FaultUndone),
+        let event = match words[..] {
+            ["new", "leader", "elected"] => Some(TriggerEvent::NewLeader),
+            [many, "operations", "failed"] => number(many).map(TriggerEvent::OperationsFailed),
+            [many, "operations", "completed"] => number(many).map(TriggerEvent::OperationsCompleted),
+            ["fault", which, "applied"] => number(which).map(TriggerEvent::FaultApplied),
+            ["fault", which, "undone"] => number(which).map(TriggerEvent::FaultUndone),
             _ => None,
         };
-        happening.ok_or_else(|| unknown_trigger(text, HAPPENINGS))
+        event.ok_or_else(|| unknown_trigger(text, EVENTS))
     }
 }
 
@@ -111,7 +111,7 @@ impl FromStr for Condition {
 }
 
 fn unknown_trigger(text: &str, expected: &str) -> String {
-    format!("`{text}` is nothing that a fault can wait for; expected {expected}")
+    format!("`{text}` is not a trigger; expected {expected}")
 }
 
 #[cfg(test)]
@@ -120,14 +120,14 @@ mod tests {
 
     #[test]
     fn a_trigger_is_the_same_after_it_was_printed_and_parsed() {
-        for happening in [
-            Happening::NewLeader,
-            Happening::OperationsFailed(100),
-            Happening::OperationsCompleted(1),
-            Happening::FaultApplied(2),
-            Happening::FaultUndone(3),
+        for event in [
+            TriggerEvent::NewLeader,
+            TriggerEvent::OperationsFailed(100),
+            TriggerEvent::OperationsCompleted(1),
+            TriggerEvent::FaultApplied(2),
+            TriggerEvent::FaultUndone(3),
         ] {
-            assert_eq!(happening.to_string().parse(), Ok(happening));
+            assert_eq!(event.to_string().parse(), Ok(event));
         }
         for condition in [Condition::SnapshotInFlight, Condition::NoLeader] {
             assert_eq!(condition.to_string().parse(), Ok(condition));
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn an_unknown_trigger_is_refused_with_the_known_ones() {
         for text in ["leader elected", "0 operations failed", "-1 operations failed", "fault x undone", ""] {
-            let error = text.parse::<Happening>().unwrap_err();
+            let error = text.parse::<TriggerEvent>().unwrap_err();
             assert!(
                 error.contains("`new leader elected`") && error.contains(&format!("`{text}`")),
                 "{error}"

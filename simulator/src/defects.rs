@@ -134,7 +134,7 @@ impl DefectFile {
     /// the properties in `counts` qualify.
     fn failure(&self, verdict: &Verdict) -> Option<Failure> {
         let counts = &self.contents.counts;
-        let is_counted = |failure: &Failure| counts.is_empty() || counts.contains(&failure.of);
+        let is_counted = |failure: &Failure| counts.is_empty() || counts.contains(&failure.name);
         Failure::all(verdict).into_iter().find(is_counted)
     }
 }

@@ -17,24 +17,24 @@ use crate::oracles::Property;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// Name of the oracle property or checker, e.g. `leader-completeness` or `linearizable`.
-    pub of: String,
+    pub name: String,
     /// Description of the violation.
-    pub what: String,
+    pub message: String,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Oracle messages already start with the property's name.
-        match self.what.strip_prefix(self.of.as_str()) {
-            Some(_) => formatter.write_str(&self.what),
-            None => write!(formatter, "{}: {}", self.of, self.what),
+        match self.message.strip_prefix(self.name.as_str()) {
+            Some(_) => formatter.write_str(&self.message),
+            None => write!(formatter, "{}: {}", self.name, self.message),
         }
     }
 }
 
 impl From<&CheckVerdict> for Failure {
     fn from(check: &CheckVerdict) -> Failure {
-        Failure { of: check.checker.clone(), what: check.reason.clone() }
+        Failure { name: check.checker.clone(), message: check.reason.clone() }
     }
 }
 
@@ -70,7 +70,7 @@ impl Failure {
 
     /// Returns the failure of the property or checker `name`, or the first failure if no name is given.
     pub fn first_of(verdict: &Verdict, name: Option<&str>) -> Option<Failure> {
-        Failure::all(verdict).into_iter().find(|failure| name.is_none_or(|name| failure.of == name))
+        Failure::all(verdict).into_iter().find(|failure| name.is_none_or(|name| failure.name == name))
     }
 }
 

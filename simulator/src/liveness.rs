@@ -99,7 +99,7 @@ pub(crate) fn progress_with_inbound_cut(
     if inbound_cut == InboundCut::Removed {
         remove(world, node)?;
     }
-    let message = inbound_cut.failure(&name);
+    let message = inbound_cut.describe_failure(&name);
     if inbound_cut == InboundCut::Leader {
         world.begin_probe();
         wait(world, timeout_ns(world), &message, World::probe_is_done)?;

@@ -21,7 +21,7 @@ use labrys_checker::Budget;
 use labrys_checker::observer::{RUN_ENDED, STOPPED_EARLY, finding};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{Checks, ConfigError, InboundCut, TestConfig, invalid};
-use labrys_harness::faults::{PlannedFaults, Unmet, planned};
+use labrys_harness::faults::{PlannedFaults, SkippedFaults, planned};
 use labrys_harness::interrupt::{self, Interrupted};
 use labrys_harness::system::{Observation, Protocol as _, observed, recovery};
 use labrys_harness::verdict::check_run;
@@ -46,7 +46,7 @@ use crate::world::{World, address_of};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// It completed all phases.
-    Whole,
+    Completed,
     /// An oracle detected a violation, and the run was stopped.
     Violated,
     /// The store failed to make progress.
@@ -91,9 +91,9 @@ pub fn run(config: &TestConfig, budget: Budget<'_>, is_traced: bool) -> Result<S
         labrys_workloads::build(&config.workload, &config.workload_options())?;
     let ends_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
     let steps = PlannedFaults::new(&schedule, ends_ms, world.nemesis.signals());
-    let unmet = steps.unmet();
+    let skipped_faults = steps.skipped_faults();
     let generator = any(vec![generator, steps.boxed()]).boxed();
-    let ended = match phases(&mut world, config, generator, &unmet, final_generator) {
+    let ended = match phases(&mut world, config, generator, &skipped_faults, final_generator) {
         Ok(()) => world.observe_finally(),
         Err(Stopped::Ended(ended)) => ended,
         Err(Stopped::Stuck) => {
@@ -158,7 +158,7 @@ fn phases(
     world: &mut World,
     config: &TestConfig,
     mut generator: BoxGenerator,
-    unmet: &Unmet,
+    skipped_faults: &SkippedFaults,
     final_generator: Option<BoxGenerator>,
 ) -> Result<(), Stopped> {
     let timeout_ns = u64::try_from(config.recovery_timeout.as_nanos()).unwrap_or(u64::MAX);
@@ -166,8 +166,8 @@ fn phases(
     wait(world, timeout_ns, "the cluster does not come up", World::is_ready)?;
     world.origin_ns = world.now_ns;
     perform(world, &mut generator)?;
-    for fault in unmet.faults() {
-        world.record(observed("fault-not-injected", Unmet::describe(&fault)));
+    for fault in skipped_faults.faults() {
+        world.record(observed("fault-not-injected", SkippedFaults::describe(&fault)));
     }
     world.heal();
     liveness::wait_for_full_membership(world, timeout_ns)?;
@@ -298,7 +298,7 @@ impl World {
         for observation in seen {
             self.record(observation.draft());
         }
-        if self.is_violated() { Ended::Violated } else { Ended::Whole }
+        if self.is_violated() { Ended::Violated } else { Ended::Completed }
     }
 }
 
@@ -347,7 +347,7 @@ fn record_end(world: &mut World, ended: &Ended) {
         events.push(finding("oracles", Validity::Valid, "no oracle saw a violation"));
     }
     events.extend(match ended {
-        Ended::Whole => Some(finding(
+        Ended::Completed => Some(finding(
             "available",
             Validity::Valid,
             "the cluster makes progress after all faults are healed",

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
-use labrys_nemesis::{Programs, machine_clock, outlive_the_terminal};
+use labrys_nemesis::{Programs, machine_clock, ignore_terminal_signals};
 use labrys_testbed::agent::{ThisMachine, attach, heal, serve, take_listener};
 
 use super::processes::{CPU, PACKETS, this_program};
@@ -58,7 +58,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
         }
         Command::Serve(_) => run_agent().map_err(Failure::environment),
         Command::Clock { directory, words } => {
-            let done = machine_clock::carry_out(directory, &mut ThisMachine, words);
+            let done = machine_clock::execute(directory, &mut ThisMachine, words);
             println!("{}", done?);
             Ok(0)
         }
@@ -71,7 +71,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
 }
 
 fn run_agent() -> anyhow::Result<u8> {
-    outlive_the_terminal().context("detaching from the terminal")?;
+    ignore_terminal_signals().context("detaching from the terminal")?;
     tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
     let programs = Programs {
         packets: this_program(&[PACKETS]),

@@ -15,7 +15,7 @@ use labrys_checker::transactions::consistency::{LEVELS, LevelRow};
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_checker::{Budget, Isolation, check};
-use labrys_harness::memory::half_of_the_memory_bytes;
+use labrys_harness::memory::memory_budget_bytes;
 use labrys_history::{EventKind, Format, History, OrderBy, ReadReport, Value, names_of_fields, read_history};
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, counterexample, linearizations, report, summary};
@@ -462,7 +462,7 @@ impl Arguments {
     fn budget<'c>(&self, clock: &'c (dyn Fn() -> Duration + Sync)) -> Budget<'c> {
         let memory_limit = self
             .memory_limit
-            .map_or_else(half_of_the_memory_bytes, |mebibytes| mebibytes.saturating_mul(1 << 20));
+            .map_or_else(memory_budget_bytes, |mebibytes| mebibytes.saturating_mul(1 << 20));
         Budget::unlimited()
             .with_time_limit(clock, self.check_time_limit)
             .with_memory_limit_bytes(memory_limit)

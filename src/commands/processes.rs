@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Context;
 use labrys_harness::faults::NemesisSetup;
 use labrys_nemesis::{
-    Patience, Programs, ServeConfig, begin_urgent_session, hold_packets, limit_cpu, outlive_the_terminal,
+    Timeouts, Programs, ServeConfig, start_high_priority_session, hold_packets, limit_cpu, ignore_terminal_signals,
     run_disk, serve,
 };
 use labrys_testbed::hosts_from;
@@ -31,8 +31,8 @@ pub fn serve_nemesis(setup: &Path) -> Outcome {
 
 fn serve_faults(setup: &Path) -> anyhow::Result<()> {
     // This fails in a process group leader, which then keeps its normal priority.
-    let _ = begin_urgent_session();
-    outlive_the_terminal().context("detaching from the terminal")?;
+    let _ = start_high_priority_session();
+    ignore_terminal_signals().context("detaching from the terminal")?;
     let text = std::fs::read(setup).with_context(|| setup.display().to_string())?;
     let setup: NemesisSetup = serde_json::from_slice(&text).with_context(|| setup.display().to_string())?;
     let config = ServeConfig {
@@ -45,7 +45,7 @@ fn serve_faults(setup: &Path) -> anyhow::Result<()> {
             cpu: this_program(&[CPU]),
             clock: Vec::new(),
         },
-        patience: Patience::default(),
+        timeouts: Timeouts::default(),
     };
     serve(config, hosts_from(&setup.testbed)?, std::io::stdin(), std::io::stdout())?;
     Ok(())

@@ -45,7 +45,7 @@ pub fn print_defects(config: &TestConfig) {
 /// Prints the options that the seed has chosen.
 pub fn print_randomized(options: &TestOptions, config: &TestConfig, system: &System) {
     if let Some(given) = given_to_swarm(options, system) {
-        eprintln!("randomized from seed {}: {}", config.seed, swarm::in_words(&given, config));
+        eprintln!("randomized from seed {}: {}", config.seed, swarm::describe_randomized(&given, config));
     }
 }
 

@@ -81,7 +81,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     // Dropping an option does not change the size, so skip repeated lines.
     let mut printed = String::new();
     let mut report = |size: &Size, runs: u64| {
-        if std::mem::replace(&mut printed, size.in_words()) != printed {
+        if std::mem::replace(&mut printed, size.describe()) != printed {
             eprintln!("run {runs}: {printed}");
         }
     };
@@ -93,7 +93,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let wall_s = started.elapsed().as_secs_f64();
     let (mut failed, bar) = (0, progress::counter(Some(arguments.reproduction_seeds), "other seeds"));
     for (_, run) in
-        (0..arguments.reproduction_seeds).zip(reproductions(&shrunk.config, Some(&shrunk.failure.of)))
+        (0..arguments.reproduction_seeds).zip(reproductions(&shrunk.config, Some(&shrunk.failure.name)))
     {
         failed += u64::from(run.map_err(Failure::of_run)?.is_some());
         bar.inc(1);
@@ -184,7 +184,7 @@ fn report_result(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f6
     let picture = file.with_extension("svg");
     diagram::draw_failure(&shrunk.config, &picture)?;
     eprintln!("{}", shrunk.failure);
-    eprintln!("before: {}\nafter:  {}", shrunk.before.in_words(), shrunk.after.in_words());
+    eprintln!("before: {}\nafter:  {}", shrunk.before.describe(), shrunk.after.describe());
     let end = if shrunk.is_minimal { "nothing left to try" } else { "stopped at the limit of --runs" };
     eprintln!(
         "{} runs in {wall_s:.1} s, {end}; written to {} and {}",
@@ -200,8 +200,8 @@ fn report_result(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f6
             "schema": 1,
             "file": file.display().to_string(),
             "picture": picture.display().to_string(),
-            "violates": shrunk.failure.of,
-            "what": shrunk.failure.what,
+            "violates": shrunk.failure.name,
+            "what": shrunk.failure.message,
             "before": size_json(&shrunk.before),
             "after": size_json(&shrunk.after),
             "runs": shrunk.runs,

@@ -9,7 +9,7 @@ use labrys_campaign::{diagram, simulate};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{ConfigError, SIMULATOR, TestConfig, TestOptions, invalid};
 use labrys_harness::interrupt;
-use labrys_harness::memory::half_of_the_memory_bytes;
+use labrys_harness::memory::memory_budget_bytes;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::write_json_lines;
 use labrys_nemesis::ScheduleWriter;
@@ -74,7 +74,7 @@ pub(super) fn simulated_options(
 pub(super) fn record(config: &TestConfig) -> Result<RunDirectory, Failure> {
     let directory = create_directory(config)?;
     let started = Instant::now();
-    let simulated = simulate(config, half_of_the_memory_bytes(), false).map_err(Failure::of_run)?;
+    let simulated = simulate(config, memory_budget_bytes(), false).map_err(Failure::of_run)?;
     write_run(&directory, config, &simulated)?;
     eprintln!(
         "simulated {:.1} s in {:.2} s: {} events{}",
@@ -82,7 +82,7 @@ pub(super) fn record(config: &TestConfig) -> Result<RunDirectory, Failure> {
         started.elapsed().as_secs_f64(),
         simulated.events,
         match simulated.ended {
-            Ended::Whole => String::new(),
+            Ended::Completed => String::new(),
             Ended::Interrupted(interrupted) => format!("; {interrupted}"),
             _ => "; ended early".to_owned(),
         },

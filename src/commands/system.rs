@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use labrys_harness::config::ConfigError;
 use labrys_harness::system::trial::{Finding, Trial};
-use labrys_harness::system::{Cluster, Needs, System, find_programs};
+use labrys_harness::system::{Cluster, ClusterSettings, System, find_programs};
 use labrys_seed::Seed;
 use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
 use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
@@ -207,14 +207,14 @@ fn check_inside(
     let nodes = arguments.nodes.map(usize::from).or(system.description.defaults.nodes).unwrap_or(3);
     let testbed = NetnsTestbed::build(namespaces, nodes, &directory.join("nodes"))?;
     let directories = testbed.config().nodes.iter().map(|node| node.directory.clone());
-    let needs = Needs {
+    let settings = ClusterSettings {
         options: arguments.option.clone(),
         observer_address: Some(OBSERVER_ADDRESS.into()),
         clients_log: directory.join("clients.log"),
-        ..Needs::only(program, Seed(1))
+        ..ClusterSettings::new(program, Seed(1))
     };
     let hosts = testbed.hosts().into_iter().zip(directories).collect();
-    let cluster = Cluster::new(&system, hosts, &needs)?;
+    let cluster = Cluster::new(&system, hosts, &settings)?;
     let works = crate::runtime()?.block_on(Trial::new(&cluster, arguments.recovery_timeout).run(|step| {
         let (sign, text) = match &step.finding {
             Finding::Works(text) => ("ok     ", text),
@@ -234,7 +234,7 @@ fn check_inside(
         println!("\nThe description works. Next: labrys test --system {}", arguments.system);
         return Ok(0);
     }
-    let errors = std::fs::read_to_string(&needs.clients_log).unwrap_or_default();
+    let errors = std::fs::read_to_string(&settings.clients_log).unwrap_or_default();
     let last: Vec<&str> = errors.lines().rev().take(10).collect();
     if !last.is_empty() {
         println!("\nLast lines of the client's standard error:");

@@ -215,7 +215,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     if options.swarm == Some(true) {
         let seed = options.seed.unwrap_or(fresh_seed);
         let missing = missing_families(options.testbed.as_deref().unwrap_or(NETNS));
-        options = swarm::drawn(options, seed, &system.description, &missing);
+        options = swarm::randomize(options, seed, &system.description, &missing);
     }
     // Few systems fsync their directories, because common file systems do not require it.
     let mut defaults = TestOptions { disk: Some(DiskKind::Journaled), ..TestOptions::default() };

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use labrys_nemesis::{DiskKind, Host, HostError, Patience, start_disk, stop_disk};
+use labrys_nemesis::{DiskKind, Host, HostError, Timeouts, start_disk, stop_disk};
 
 /// The `labrys` subcommand that runs a disk.
 pub const DISK_PROCESS: &str = "disk-process";
@@ -50,7 +50,7 @@ impl Disks {
         let mut disks = Disks { nodes: Vec::new() };
         for (host, directory) in nodes {
             let (command, mount) = (command_file(&directory), mount_point(&directory));
-            if let Err(error) = start_disk(&*host, program, &command, (&mount, kind), Patience::default()) {
+            if let Err(error) = start_disk(&*host, program, &command, (&mount, kind), Timeouts::default()) {
                 disks.stop();
                 return Err(error);
             }
@@ -62,7 +62,7 @@ impl Disks {
     /// Unmounts all disks, and returns the errors.
     pub fn stop(&mut self) -> Vec<HostError> {
         let stop = |(host, directory): (Arc<dyn Host>, PathBuf)| {
-            stop_disk(&*host, &command_file(&directory), &mount_point(&directory), Patience::default()).err()
+            stop_disk(&*host, &command_file(&directory), &mount_point(&directory), Timeouts::default()).err()
         };
         self.nodes.drain(..).filter_map(stop).collect()
     }

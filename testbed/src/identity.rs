@@ -36,7 +36,7 @@ pub struct Holder {
 }
 
 /// Whether a testbed exists.
-#[allow(missing_docs, reason = "the comments say what it is")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "liveness", rename_all = "kebab-case")]
 pub enum Liveness {

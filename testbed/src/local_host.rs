@@ -19,8 +19,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use labrys_nemesis::{
-    ClockMeans, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
-    begin_urgent_session,
+    ClockMechanism, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
+    start_high_priority_session,
 };
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::SigSet;
@@ -107,7 +107,7 @@ impl LocalHost {
         LocalHost { process, ..self }
     }
 
-    /// Gives the host's commands [CPU priority](begin_urgent_session).
+    /// Gives the host's commands [CPU priority](start_high_priority_session).
     pub fn with_urgent_commands(self) -> LocalHost {
         LocalHost { is_urgent: true, ..self }
     }
@@ -149,7 +149,7 @@ impl LocalHost {
             command.pre_exec(move || {
                 enter_network(namespace.as_deref())?;
                 if is_urgent {
-                    begin_urgent_session()?;
+                    start_high_priority_session()?;
                 } else {
                     setsid()?;
                 }
@@ -203,8 +203,8 @@ impl LocalHost {
             command: [&[spec.program.display().to_string()][..], &spec.args].concat().join(" "),
             detail,
         };
-        if let Some(ClockMeans::Libfaketime(means)) = &spec.clock {
-            means.prepare(&spec.program).map_err(|error| failed(error.to_string()))?;
+        if let Some(ClockMechanism::Libfaketime(libfaketime)) = &spec.clock {
+            libfaketime.prepare(&spec.program).map_err(|error| failed(error.to_string()))?;
         }
         let mut command = Command::new(&spec.program);
         command.args(&spec.args).env_remove(MARKER_VARIABLE).envs(spec.environment());

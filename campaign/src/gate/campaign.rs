@@ -118,16 +118,16 @@ impl Campaign {
         let (config, _) = configure(&TestOptions { out: None, ..self.options.clone() }, Seed(run.seed))?;
         let mut reproductions = BTreeMap::new();
         for violation in new {
-            let file = self.directory.join(format!("{}.toml", violation.of.replace('/', "-")));
+            let file = self.directory.join(format!("{}.toml", violation.name.replace('/', "-")));
             write_file(&file, config.to_toml())?;
             if let Err(error) = self.shrink_into(&file, &config, violation) {
                 runner.warn(&format!("{error:#}"));
             }
-            let is_same = |again: &&RunResult| again.violates.iter().any(|other| other.of == violation.of);
+            let is_same = |again: &&RunResult| again.violates.iter().any(|other| other.name == violation.name);
             let (repetitions, failed) =
                 (repeated.len() as u64, repeated.iter().filter(is_same).count() as u64);
             reproductions
-                .insert(signature(&self.name, &violation.of), Reproduction { file, repetitions, failed });
+                .insert(signature(&self.name, &violation.name), Reproduction { file, repetitions, failed });
         }
         Ok(reproductions)
     }

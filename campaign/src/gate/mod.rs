@@ -182,7 +182,7 @@ impl Gate {
     /// Returns the violations of `run` that are neither known nor reproduced yet.
     fn new_violations(&self, index: usize, run: &RunResult) -> Vec<Violation> {
         let is_new = |violation: &&Violation| {
-            let signature = signature(&self.campaigns[index].name, &violation.of);
+            let signature = signature(&self.campaigns[index].name, &violation.name);
             self.results.status(&signature) != Status::Known
                 && !self.results.reproductions.contains_key(&signature)
         };

@@ -127,16 +127,16 @@ impl<'a> Summary<'a> {
             for run in runs {
                 let mut is_known = !run.violates.is_empty();
                 for violation in &run.violates {
-                    let signature = signature(name, &violation.of);
+                    let signature = signature(name, &violation.name);
                     let status = results.status(&signature);
                     is_known &= status == Status::Known;
                     let new = FailureKind {
                         campaign: name,
-                        violates: &violation.of,
+                        violates: &violation.name,
                         status,
                         runs: 0,
                         first_seed: run.seed,
-                        reason: &violation.what,
+                        reason: &violation.message,
                         finding: results.findings.get(&signature),
                         reproduction: results.reproductions.get(&signature),
                         run_directory: run.run_directory.as_deref(),

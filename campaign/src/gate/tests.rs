@@ -12,8 +12,8 @@ use super::*;
 /// Returns a run with this verdict and a violation of each checker.
 fn run_with(seed: u64, validity: Validity, checkers: &[&str]) -> RunResult {
     let violation = |checker: &&str| Violation {
-        of: (*checker).to_owned(),
-        what: format!("key {seed} is wrong after {seed} ms"),
+        name: (*checker).to_owned(),
+        message: format!("key {seed} is wrong after {seed} ms"),
     };
     let violates = checkers.iter().map(violation).collect();
     RunResult { seed, validity: Some(validity), violates, ..RunResult::default() }
@@ -205,9 +205,9 @@ fn shards_of_different_gates_are_not_joined() {
         ("campaigns", Results { campaigns: BTreeMap::new(), ..first.clone() }),
         ("findings", shard(2, 2, Vec::new(), &[("a/linearizable", 10)])),
     ];
-    for (what, other) in others {
-        let error = first.clone().join(other).expect_err(what).to_string();
-        assert!(error.starts_with(&format!("the shards differ in their {what}")), "{error}");
+    for (message, other) in others {
+        let error = first.clone().join(other).expect_err(message).to_string();
+        assert!(error.starts_with(&format!("the shards differ in their {message}")), "{error}");
     }
 }
 

@@ -18,10 +18,10 @@ impl TestConfig {
     /// command resolving files against [`TestConfig::defaults`]. The only other defaults are randomized ones, which
     /// apply to runs without a file, and those of systems that the simulator does not run.
     pub fn to_campaign(&self, comment: &str) -> String {
-        let mut options = self.options_that_matter();
+        let mut options = self.essential_options();
         options.remove("faults");
         let simulation = options.remove("simulation");
-        let mut text: String = comment.lines().flat_map(wrapped).map(|line| format!("{line}\n")).collect();
+        let mut text: String = comment.lines().flat_map(comment_lines).map(|line| format!("{line}\n")).collect();
         for (name, value) in &options {
             let _ = writeln!(text, "{name} = {value}");
         }
@@ -40,13 +40,13 @@ impl TestConfig {
         text
     }
 
-    /// The options without which a file would mean another run.
-    fn options_that_matter(&self) -> toml::Table {
+    /// Returns the options that cannot be omitted without changing the run.
+    fn essential_options(&self) -> toml::Table {
         let mut options: toml::Table = self.to_toml().parse().unwrap_or_default();
         let names: Vec<String> = options.keys().cloned().collect();
         for name in names {
             if let Some(value) = options.remove(&name)
-                && !self.is_meant_by(&options)
+                && !self.is_resolved_from(&options)
             {
                 options.insert(name, value);
             }
@@ -54,11 +54,11 @@ impl TestConfig {
         options
     }
 
-    fn is_meant_by(&self, options: &toml::Table) -> bool {
+    fn is_resolved_from(&self, options: &toml::Table) -> bool {
         let read = TestOptions::parse(&options.to_string(), Path::new("campaign.toml"));
         // Use a different fresh seed, so that `seed` is never omitted.
-        let any_other = Seed(self.seed.0 ^ 1);
-        read.and_then(|options| options.resolve(any_other)).is_ok_and(|config| config == *self)
+        let other_seed = Seed(self.seed.0 ^ 1);
+        read.and_then(|options| options.resolve(other_seed)).is_ok_and(|config| config == *self)
     }
 }
 
@@ -71,7 +71,7 @@ fn inline(fault: &TimedFault) -> String {
 }
 
 /// Wraps a line of text into TOML comment lines.
-fn wrapped(text: &str) -> Vec<String> {
+fn comment_lines(text: &str) -> Vec<String> {
     let mut lines = vec!["#".to_owned()];
     for word in text.split_whitespace() {
         let used = lines.last().map_or(0, |line| line.chars().count());

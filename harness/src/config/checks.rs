@@ -5,25 +5,24 @@ use std::time::Duration;
 use labrys_workloads::sessions;
 
 use super::faults::check_interval;
-use super::{ATTACHED, ConfigError, NETNS, TESTBEDS, TestConfig, WORKLOADS, check, invalid, is_level_of};
+use super::{ATTACHED, ConfigError, NETNS, TESTBEDS, TestConfig, WORKLOADS, check, invalid, is_valid_consistency};
 
-/// Largest number of nodes: their addresses share one /24.
-const MOST_NODES: usize = 99;
+/// Maximum number of nodes: their addresses share one /24.
+const MAX_NODES: usize = 99;
 
-/// Shortest duration that means anything here.
-const SHORTEST: Duration = Duration::from_millis(1);
+const MIN_DURATION: Duration = Duration::from_millis(1);
 
-/// TOML's integers, in which a run records its seed, have 63 bits and a sign.
-pub(super) const LARGEST_SEED: u64 = i64::MAX as u64;
+/// A run records its seed in TOML, whose integers are signed 64-bit.
+pub(super) const MAX_TOML_SEED: u64 = i64::MAX as u64;
 
 impl TestConfig {
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         labrys_sanitize::fs::check_name(&self.name).map_err(|problem| invalid("--name", problem))?;
-        check((1..=MOST_NODES).contains(&self.nodes), "--nodes", || {
-            format!("{} is not between 1 and {MOST_NODES}", self.nodes)
+        check((1..=MAX_NODES).contains(&self.nodes), "--nodes", || {
+            format!("{} is not between 1 and {MAX_NODES}", self.nodes)
         })?;
-        check(self.seed.0 <= LARGEST_SEED, "--seed", || {
-            format!("{} is too large. Use at most {LARGEST_SEED}, the largest integer of TOML", self.seed)
+        check(self.seed.0 <= MAX_TOML_SEED, "--seed", || {
+            format!("{} is too large. Use at most {MAX_TOML_SEED}, the largest integer of TOML", self.seed)
         })?;
         self.check_clients()?;
         self.check_durations()?;
@@ -37,7 +36,7 @@ impl TestConfig {
         self.check_clock_by()?;
         self.check_faults()?;
         self.check_disk()?;
-        self.own_intervals()?;
+        self.kind_intervals()?;
         self.required_families()?;
         self.check_commands()
     }
@@ -45,10 +44,10 @@ impl TestConfig {
     fn check_clients(&self) -> Result<(), ConfigError> {
         let workloads: Vec<&str> = WORKLOADS.iter().map(|entry| entry.name).collect();
         one_of("--workload", &self.workload, &workloads)?;
-        check(is_level_of(&self.workload, &self.consistency), "--consistency", || {
+        check(is_valid_consistency(&self.workload, &self.consistency), "--consistency", || {
             let kind =
-                if self.workload == sessions::NAME { "guarantee of sessions" } else { "isolation level" };
-            format!("unknown {kind} `{}`. docs/transactions.md has them", self.consistency)
+                if self.workload == sessions::NAME { "session guarantee" } else { "isolation level" };
+            format!("unknown {kind} `{}`. See docs/transactions.md", self.consistency)
         })?;
         check(self.threads() > 0, "--concurrency", || "at least one client thread is needed".to_owned())?;
         check(self.rate.is_finite() && self.rate >= 0.0, "--rate", || {
@@ -72,9 +71,9 @@ impl TestConfig {
             ("--recovery-timeout", self.recovery_timeout),
             ("--check-time-limit", self.check_time_limit),
         ] {
-            check(duration >= SHORTEST, option, || "must be at least 1ms".to_owned())?;
+            check(duration >= MIN_DURATION, option, || "must be at least 1ms".to_owned())?;
         }
-        check(self.fault_free.is_zero() || self.fault_free_every >= SHORTEST, "fault-free-every", || {
+        check(self.fault_free.is_zero() || self.fault_free_every >= MIN_DURATION, "fault-free-every", || {
             "must be at least 1ms".to_owned()
         })?;
         if !self.nemesis_interval.is_zero() {

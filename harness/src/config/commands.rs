@@ -15,10 +15,10 @@ pub struct UserCommands(pub BTreeMap<String, NodeCommand>);
 
 impl UserCommands {
     /// Returns the names of the commands that do not override one of the system's.
-    pub fn own_names(&self) -> Vec<String> {
-        let is_own =
+    pub fn custom_names(&self) -> Vec<String> {
+        let is_custom =
             |name: &&String| NodeCommandName::STANDARD.iter().all(|command| command.key() != name.as_str());
-        self.0.keys().filter(is_own).cloned().collect()
+        self.0.keys().filter(is_custom).cloned().collect()
     }
 
     /// Returns the commands with one node's variables expanded.
@@ -42,12 +42,12 @@ impl TestConfig {
                 format!("`{name}`: the command is empty")
             })?;
         }
-        let own = self.commands.own_names();
-        let wants_any =
+        let custom = self.commands.custom_names();
+        let runs_any =
             |fault: &Fault| matches!(fault, Fault::Application { command: NodeCommandName::AnyCommand, .. });
-        let is_any_wanted = kinds.iter().any(|kind| kind.what() == "application-command")
-            || self.faults.0.iter().any(|timed| wants_any(&timed.fault));
-        check(!is_any_wanted || !own.is_empty(), "commands", || {
+        let needs_custom = kinds.iter().any(|kind| kind.name() == "application-command")
+            || self.faults.0.iter().any(|timed| runs_any(&timed.fault));
+        check(!needs_custom || !custom.is_empty(), "commands", || {
             "application-command needs a command. Add the table [commands] to the campaign file".to_owned()
         })?;
         let named = self.faults.0.iter().filter_map(|timed| match &timed.fault {

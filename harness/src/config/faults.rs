@@ -6,27 +6,27 @@ use std::time::Duration;
 
 use labrys_nemesis::{
     ClockChange, DiskFault, Family, Fault, FaultKind, FaultList, MINIMUM_INTERVAL_MS, PlannedCut,
-    ResourceFault, machine_clock_objection,
+    ResourceFault, why_unsupported_by_machine_clock,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{ATTACHED, ConfigError, NETNS, TestConfig, check, invalid};
 
-const MACHINE_CLOCKS: &str =
+const MACHINE_CLOCK_FAULTS: &str =
     "clock, clock-jump or clock-jump-hours; or, with --faults, a `drift-percent` from -10 to 10";
 
-/// Why some kinds of faults do not work on the testbed of machines.
-const NOT_BY_AGENTS: &str = "an agent changes only its own machine, and Labrys does not change this one";
+/// The reason why some fault kinds are unsupported on remote machines.
+const AGENT_LIMITATION: &str = "an agent acts only on its own node, and Labrys does not reconfigure the control machine";
 
-/// Longest delay of a sync: a process that waits for a sync cannot be killed in that time.
-const LONGEST_SYNC_MS: u64 = 3_000;
+/// Maximum sync delay. A process cannot be killed while it waits for a sync.
+const MAX_SYNC_DELAY_MS: u64 = 3_000;
 
 /// Returns the families that `all` selects where the testbed supports them: those that a correct system must tolerate.
-pub(crate) fn tolerated() -> impl Iterator<Item = &'static str> {
+pub(crate) fn tolerated_families() -> impl Iterator<Item = &'static str> {
     Family::ALL.into_iter().filter(|family| *family != Family::Restart).map(Family::name)
 }
 
-/// What clock faults change.
+/// The mechanism for clock faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClockBy {
@@ -48,10 +48,10 @@ pub(super) fn read_faults(path: &str) -> Result<FaultList, String> {
 }
 
 /// Kinds that can prevent a process from opening files.
-const KEEP_FROM_OPENING: [&str; 3] = ["resource", "resource-descriptors", "resource-memory"];
+const KINDS_THAT_BLOCK_OPEN: [&str; 3] = ["resource", "resource-descriptors", "resource-memory"];
 
-/// The library multiplies the time since its beginning by the rate in 64 bits.
-const FASTEST_BY_LIBRARY_PERCENT: i32 = 1_000;
+/// Maximum drift under libfaketime, which multiplies the elapsed time by the rate in 64 bits.
+const MAX_LIBFAKETIME_DRIFT_PERCENT: i32 = 1_000;
 
 /// Rejects an interval that is too short for the planner.
 pub(super) fn check_interval(option: &'static str, interval: Duration) -> Result<(), ConfigError> {
@@ -92,17 +92,17 @@ impl InboundCut {
     }
 
     /// Describes the fault applied to `node`.
-    pub fn in_words(self, node: &str) -> String {
+    pub fn describe(self, node: &str) -> String {
         format!("with --inbound-cut {}, {node} could send but not receive", self.name())
     }
 
     /// Describes a failure of the check with `node` cut off.
-    pub fn failure(self, node: &str) -> String {
-        let wrong = match self {
+    pub fn describe_failure(self, node: &str) -> String {
+        let symptom = match self {
             InboundCut::Leader => "the other nodes did not replace it",
             _ => "the other nodes found no stable leader",
         };
-        format!("{}, and {wrong}", self.in_words(node))
+        format!("{}, and {symptom}", self.describe(node))
     }
 }
 
@@ -119,15 +119,15 @@ impl TestConfig {
         let mut kinds: Vec<FaultKind> = Vec::new();
         for name in names.filter(|name| *name != "none") {
             let names = match name {
-                "all" => tolerated().filter_map(|family| self.of_all(family)).collect(),
+                "all" => tolerated_families().filter_map(|family| self.kind_for_all(family)).collect(),
                 name => vec![name],
             };
             // `all` skips unsupported kinds, except on an attached cluster that forbids faults, where it is an error.
-            let leaves_out = name == "all" && (self.testbed != ATTACHED || self.hosts.faults);
+            let skips_unsupported = name == "all" && (self.testbed != ATTACHED || self.hosts.faults);
             for name in names {
                 let kind: FaultKind = name.parse().map_err(|error| invalid("--nemesis", error))?;
-                match self.problem_with(&kind) {
-                    Some(_) if leaves_out => {}
+                match self.why_unsupported(&kind) {
+                    Some(_) if skips_unsupported => {}
                     Some(problem) => return Err(invalid("--nemesis", problem)),
                     None if kinds.contains(&kind) => {}
                     None => kinds.push(kind),
@@ -137,25 +137,25 @@ impl TestConfig {
         Ok(kinds)
     }
 
-    fn problem_with(&self, kind: &FaultKind) -> Option<String> {
+    fn why_unsupported(&self, kind: &FaultKind) -> Option<String> {
         if self.is_simulated() && kind.needs_real_nodes() {
             return Some(format!("the simulator does not support `{kind}`"));
         }
-        if self.has_machines() && !kind.is_for_agents() {
-            return Some(format!("`{kind}` does not work with --testbed {}: {NOT_BY_AGENTS}", self.testbed));
+        if self.has_machines() && !kind.is_supported_by_agents() {
+            return Some(format!("`{kind}` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed));
         }
-        if let Some(objection) = kind.family().and_then(|family| self.objection_to(family)) {
-            return Some(format!("`{kind}`: {objection}"));
+        if let Some(reason) = kind.family().and_then(|family| self.why_unsupported_when_attached(family)) {
+            return Some(format!("`{kind}`: {reason}"));
         }
-        (self.hosts.real_clock && !kind.is_for_machine_clocks()).then(|| {
+        (self.hosts.real_clock && !kind.is_supported_by_machine_clocks()).then(|| {
             format!(
-                "`{kind}` does not work with the real clocks of machines (`real-clock` in hosts.toml). Use {MACHINE_CLOCKS}"
+                "`{kind}` does not work with the real clocks of machines (`real-clock` in hosts.toml). Use {MACHINE_CLOCK_FAULTS}"
             )
         })
     }
 
-    /// Why there can be no such faults in a cluster that was running before.
-    fn objection_to(&self, family: Family) -> Option<&'static str> {
+    /// Returns the reason if the cluster is attached and does not support `family`.
+    fn why_unsupported_when_attached(&self, family: Family) -> Option<&'static str> {
         if self.testbed != ATTACHED {
             return None;
         }
@@ -176,7 +176,7 @@ impl TestConfig {
     }
 
     /// Returns the kinds that have their own interval.
-    pub fn own_intervals(&self) -> Result<Vec<(FaultKind, Duration)>, ConfigError> {
+    pub fn kind_intervals(&self) -> Result<Vec<(FaultKind, Duration)>, ConfigError> {
         let mut intervals = Vec::new();
         for (name, text) in self.nemesis.iter().filter_map(|entry| entry.split_once('=')) {
             let interval = humantime::parse_duration(text).map_err(|error| {
@@ -192,18 +192,18 @@ impl TestConfig {
     /// Returns the families that must take effect, sorted and distinct.
     pub fn required_families(&self) -> Result<Vec<Family>, ConfigError> {
         let planned = self.fault_kinds()?.into_iter().filter_map(|kind| kind.family());
-        let asked_for: BTreeSet<Family> = match self.faults.0.is_empty() {
+        let requested: BTreeSet<Family> = match self.faults.0.is_empty() {
             true => planned.collect(),
             false => self.faults.families(),
         };
         let mut required = BTreeSet::new();
         for name in &self.require_effect {
             if name == "all" {
-                required.extend(&asked_for);
+                required.extend(&requested);
                 continue;
             }
             let kind: FaultKind = name.parse().map_err(|error| invalid("--require-effect", error))?;
-            let family = kind.family().filter(|family| asked_for.contains(family));
+            let family = kind.family().filter(|family| requested.contains(family));
             required.insert(family.ok_or_else(|| {
                 invalid("--require-effect", format!("this run has no `{name}` faults. Add them to --nemesis"))
             })?);
@@ -221,7 +221,7 @@ impl TestConfig {
             )
         })?;
         let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
-        let limits_files = planned.iter().any(|kind| KEEP_FROM_OPENING.contains(&kind.what()))
+        let limits_files = planned.iter().any(|kind| KINDS_THAT_BLOCK_OPEN.contains(&kind.name()))
             || self.faults.0.iter().any(|timed| match &timed.fault {
                 Fault::Resource { fault, .. } => !matches!(fault, ResourceFault::CpuPercent(_)),
                 _ => false,
@@ -229,17 +229,17 @@ impl TestConfig {
         check(self.clock_by == ClockBy::Own || !limits_files, "clock-by", || {
             format!(
                 "`libfaketime` does not work with {}: it opens a file at each read of the clock. Remove these faults, or `clock-by`",
-                KEEP_FROM_OPENING.join(", ")
+                KINDS_THAT_BLOCK_OPEN.join(", ")
             )
         })?;
         let is_too_fast = self.faults.0.iter().any(|timed| match &timed.fault {
             Fault::Clock { change: ClockChange::DriftPercent(percent), .. } => {
-                *percent > FASTEST_BY_LIBRARY_PERCENT
+                *percent > MAX_LIBFAKETIME_DRIFT_PERCENT
             }
             _ => false,
         });
         check(self.clock_by == ClockBy::Own || !is_too_fast, "--faults", || {
-            format!("`drift-percent` is at most {FASTEST_BY_LIBRARY_PERCENT} with clock-by = 'libfaketime'")
+            format!("`drift-percent` is at most {MAX_LIBFAKETIME_DRIFT_PERCENT} with clock-by = 'libfaketime'")
         })
     }
 
@@ -252,7 +252,7 @@ impl TestConfig {
             "it works only with nodes that Labrys starts. Remove it, or --attach".to_owned()
         })?;
         check(self.inbound_cut != InboundCut::Removed || !self.has_machines(), "--inbound-cut", || {
-            format!("`removed` does not work with --testbed {}: {NOT_BY_AGENTS}", self.testbed)
+            format!("`removed` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed)
         })?;
         self.check_simulated_faults()?;
         self.check_faults_on_machines()?;
@@ -261,7 +261,8 @@ impl TestConfig {
         self.faults.first_out_of_range().map_or(Ok(()), |problem| Err(invalid("--faults", problem)))
     }
 
-    /// The simulator must have the explicit faults. No testbed delays a sync for longer than [`LONGEST_SYNC_MS`].
+    /// The simulator must support the explicit faults. No testbed delays a sync for longer than
+    /// [`MAX_SYNC_DELAY_MS`].
     fn check_simulated_faults(&self) -> Result<(), ConfigError> {
         for family in self.faults.families() {
             check(!self.is_simulated() || !family.needs_real_nodes(), "--faults", || {
@@ -273,8 +274,8 @@ impl TestConfig {
             check(!self.is_simulated() || !fault.needs_real_nodes(), "--faults", || {
                 format!("the simulator does not support the `disk` fault \"{fault}\"")
             })?;
-            check(!matches!(fault, DiskFault::SlowSyncMs(ms) if *ms > LONGEST_SYNC_MS), "--faults", || {
-                format!("`slow-sync-ms` must be at most {LONGEST_SYNC_MS}")
+            check(!matches!(fault, DiskFault::SlowSyncMs(ms) if *ms > MAX_SYNC_DELAY_MS), "--faults", || {
+                format!("`slow-sync-ms` must be at most {MAX_SYNC_DELAY_MS}")
             })?;
         }
         Ok(())
@@ -282,25 +283,25 @@ impl TestConfig {
 
     fn check_faults_on_machines(&self) -> Result<(), ConfigError> {
         let not_for_agents = self.faults.0.iter().any(|timed| match &timed.fault {
-            Fault::Partition(PlannedCut { shape }) => shape.is_of_clients(),
+            Fault::Partition(PlannedCut { shape }) => shape.cuts_client_links(),
             Fault::Membership { .. } => true,
             _ => false,
         });
         check(!self.has_machines() || !not_for_agents, "--faults", || {
             format!(
-                "partitions of clients and `membership` do not work with --testbed {}: {NOT_BY_AGENTS}",
+                "partitions of clients and `membership` do not work with --testbed {}: {AGENT_LIMITATION}",
                 self.testbed
             )
         })?;
         for family in self.faults.families() {
-            let objection = self.objection_to(family);
-            check(objection.is_none(), "--faults", || {
-                format!("`{family}`: {}", objection.unwrap_or_default())
+            let reason = self.why_unsupported_when_attached(family);
+            check(reason.is_none(), "--faults", || {
+                format!("`{family}`: {}", reason.unwrap_or_default())
             })?;
         }
-        let objection = self.faults.0.iter().find_map(|timed| machine_clock_objection(&timed.fault));
-        check(!self.hosts.real_clock || objection.is_none(), "--faults", || {
-            format!("{} (`real-clock` in hosts.toml)", objection.unwrap_or_default())
+        let reason = self.faults.0.iter().find_map(|timed| why_unsupported_by_machine_clock(&timed.fault));
+        check(!self.hosts.real_clock || reason.is_none(), "--faults", || {
+            format!("{} (`real-clock` in hosts.toml)", reason.unwrap_or_default())
         })
     }
 

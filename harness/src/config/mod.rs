@@ -1,7 +1,7 @@
 //! The configuration of a test.
 //!
 //! [`TestOptions`] declares each option once, for both flags and TOML files. Flags override the file, and the file
-//! overrides the defaults. Unset options can also be randomized from the seed ([`crate::swarm`]).
+//! overrides the defaults. Unset options can also be randomized from the seed (module `swarm`).
 //!
 //! [`TestConfig`] is the resolved configuration. A run records it as `test.toml`, which is itself a valid campaign
 //! file: `labrys test RUN_DIR/test.toml` repeats the test.
@@ -38,11 +38,11 @@ pub use self::faults::{ClockBy, InboundCut};
 pub use self::simulation::SimulationOptions;
 
 use self::faults::read_faults;
-pub(crate) use self::faults::tolerated;
+pub(crate) use self::faults::tolerated_families;
 
 /// An invalid configuration.
 #[derive(Debug, Error)]
-#[allow(missing_docs, reason = "the messages say what it is")]
+#[allow(missing_docs, reason = "the error messages document the variants")]
 pub enum ConfigError {
     #[error("{path}: {source}")]
     Unreadable { path: PathBuf, source: std::io::Error },
@@ -64,7 +64,8 @@ pub enum Checks {
     BlackBox,
 }
 
-/// Declares the options once: the optional form (flags and file), the resolved form, the defaults, and what joins them.
+/// Declares each option once, and derives the optional form (flags and file), the resolved form, the defaults
+/// and the merge.
 ///
 /// An option starts with the clap attributes of its flag in brackets, or with `@skip` if only campaign files can set it.
 macro_rules! options {
@@ -73,7 +74,7 @@ macro_rules! options {
         $([$($argument:tt)+])? $(@$file_only:ident)? $field:ident
             : $type:ty $([serde $with:literal / $with_option:literal])? = $default:expr;
     )+) => {
-        /// Options of `labrys test`; what is absent has its default.
+        /// The options of `labrys test`. Unset options take their defaults.
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, clap::Args)]
         #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
         pub struct TestOptions {
@@ -84,7 +85,7 @@ macro_rules! options {
                 $(#[serde(with = $with_option)])?
                 pub $field: Option<$type>,
             )+
-            /// What only the simulator knows: a table in files, without flags.
+            /// Simulator-only options. They can be set only in a file.
             #[arg(skip)]
             pub simulation: Option<SimulationOptions>,
             /// Randomize the options that you leave unset, and print them. With false, they have their defaults [default: true; false with
@@ -110,16 +111,16 @@ macro_rules! options {
         impl TestOptions {
             /// Returns these options, falling back to `other` for those that are unset.
             pub fn or(self, other: TestOptions) -> TestOptions {
-                let option = joined(self.option.clone(), other.option.clone());
+                let option = merge_options(self.option.clone(), other.option.clone());
                 let simulation = self.simulation.or(other.simulation);
                 let swarm = self.swarm.or(other.swarm);
-                let secret = joined(self.secret.clone(), other.secret.clone());
+                let secret = merge_options(self.secret.clone(), other.secret.clone());
                 let rest = TestOptions { $($field: self.$field.or(other.$field),)+ ..TestOptions::default() };
                 TestOptions { option, secret, simulation, swarm, ..rest }
             }
 
-            /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was given. To randomize
-            /// options, call [`crate::swarm::drawn`] first.
+            /// Applies the defaults and validates the result. `fresh_seed` is used if no seed was given. To
+            /// randomize options, call `swarm::randomize` first.
             pub fn resolve(self, fresh_seed: Seed) -> Result<TestConfig, ConfigError> {
                 let config = self.with_defaults(fresh_seed);
                 config.validate()?;
@@ -160,7 +161,7 @@ macro_rules! options {
 }
 
 /// The default duration of a run.
-pub(crate) const USUAL_TIME_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(30);
 
 options! {
     /// Name of the test, and of the directory that holds its runs
@@ -171,7 +172,7 @@ options! {
     ///
     /// If randomized: 30 times --failover-time, between 30s and 3m; 30s without faults
     [value_name = "DURATION", value_parser = humantime::parse_duration]
-    time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| USUAL_TIME_LIMIT;
+    time_limit: Duration [serde "humantime_serde" / "humantime_serde::option"] = |_| DEFAULT_TIME_LIMIT;
     /// Number of clients: 10, or 2n for two per node
     [value_name = "N|Nn"] concurrency: Concurrency = |_| Concurrency::Threads(10);
     /// Mean operations per second over all clients; 0 means unlimited
@@ -291,7 +292,7 @@ impl TestOptions {
         TestOptions::parse(&text, path)
     }
 
-    /// Reads the text of a campaign file; `path` is what errors call it.
+    /// Parses the text of a campaign file. `path` is used in error messages.
     pub fn parse(text: &str, path: &Path) -> Result<TestOptions, ConfigError> {
         toml::from_str(text).map_err(|source| match unknown_key(text, &source) {
             Some(problem) => ConfigError::System { path: path.to_owned(), problem },
@@ -327,7 +328,7 @@ pub const TESTBEDS: &[&str] = &[NETNS, SSH, ATTACHED, SIMULATOR];
 const DEFAULT_SYSTEM: &str = "labrys-store";
 
 /// Merges two lists of `NAME=VALUE` options by name. `first` takes precedence.
-pub(crate) fn joined(first: Option<Vec<String>>, second: Option<Vec<String>>) -> Option<Vec<String>> {
+pub(crate) fn merge_options(first: Option<Vec<String>>, second: Option<Vec<String>>) -> Option<Vec<String>> {
     let (Some(mut first), Some(second)) = (first.clone(), second.clone()) else { return first.or(second) };
     let name = |option: &String| option.split('=').next().unwrap_or_default().to_owned();
     let given: Vec<String> = first.iter().map(name).collect();
@@ -335,7 +336,7 @@ pub(crate) fn joined(first: Option<Vec<String>>, second: Option<Vec<String>>) ->
     Some(first)
 }
 
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 impl TestConfig {
     /// Returns the default configuration, with a placeholder seed.
     pub fn defaults() -> TestConfig {
@@ -379,18 +380,18 @@ impl TestConfig {
     }
 
     pub fn workload_options(&self) -> WorkloadOptions {
-        let usual = WorkloadOptions::default();
+        let defaults = WorkloadOptions::default();
         let milliseconds = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         WorkloadOptions {
             concurrency: self.threads(),
             rate_per_second: (self.rate > 0.0).then_some(self.rate),
             key_count: self.key_count,
             ops_per_key: self.ops_per_key,
-            values: if self.unique_values { WrittenValues::Unique } else { usual.values },
+            values: if self.unique_values { WrittenValues::Unique } else { defaults.values },
             time_limit_ms: milliseconds(self.time_limit),
             failover_ms: milliseconds(self.failover_time),
             seed: self.seed.fork("workload"),
-            ..usual
+            ..defaults
         }
     }
 
@@ -414,7 +415,7 @@ impl TestConfig {
 
 /// Returns whether `consistency` applies to `workload`: a session guarantee for `sessions`, otherwise an isolation
 /// level.
-pub(crate) fn is_level_of(workload: &str, consistency: &str) -> bool {
+pub(crate) fn is_valid_consistency(workload: &str, consistency: &str) -> bool {
     match workload {
         sessions::NAME => Guarantee::named(consistency).is_some(),
         _ => Level::named(consistency).is_some(),

@@ -1,4 +1,4 @@
-use super::checks::LARGEST_SEED;
+use super::checks::MAX_TOML_SEED;
 use labrys_nemesis::{Family, FaultKind};
 
 use super::*;
@@ -19,18 +19,18 @@ fn config(text: &str) -> TestConfig {
 }
 
 fn kinds(config: &TestConfig) -> Vec<&'static str> {
-    config.fault_kinds().expect("known").iter().map(FaultKind::what).collect()
+    config.fault_kinds().expect("known").iter().map(FaultKind::name).collect()
 }
 
-fn problem(text: &str) -> String {
+fn error_of(text: &str) -> String {
     options(text).resolve(Seed(1)).expect_err(text).to_string()
 }
 
 /// Checks that each case, combined with `others`, is rejected with the expected message.
-fn refused(others: &str, cases: &[(&str, &str)]) {
+fn assert_rejected(others: &str, cases: &[(&str, &str)]) {
     for (text, expected) in cases {
-        let problem = problem(&format!("{others}\n{text}"));
-        assert!(problem.contains(expected), "{text}: {problem}");
+        let error_of = error_of(&format!("{others}\n{text}"));
+        assert!(error_of.contains(expected), "{text}: {error_of}");
     }
 }
 
@@ -40,7 +40,7 @@ fn flags_win_over_the_file_and_the_file_over_the_defaults() {
     let config = flags.or(options("nodes = 7\nrate = 5.0")).resolve(Seed(9)).expect("valid");
     assert_eq!((config.nodes, config.rate, config.key_count), (3, 5.0, 5));
     assert_eq!(config.seed, Seed(9));
-    let config = options("concurrency = '2n'").resolve(Seed(LARGEST_SEED)).expect("valid");
+    let config = options("concurrency = '2n'").resolve(Seed(MAX_TOML_SEED)).expect("valid");
     assert_eq!(recorded(&config), config);
 }
 
@@ -53,7 +53,7 @@ fn system_options_are_merged_by_name() {
 }
 
 #[test]
-fn options_are_written_as_a_campaign_that_leaves_out_the_same() {
+fn options_round_trip_through_toml() {
     let text = "nodes = 3\nswarm = true\ntime-limit = '1m 30s'\nfaults = []\nrate = 0.1\nconcurrency = '2n'\n\
                 [commands]\nflush = ['sync']\n[simulation]\ncore = false";
     for text in ["", text, TWO_MACHINES] {
@@ -71,7 +71,7 @@ fn availability_is_checked_only_with_a_limit() {
 }
 
 #[test]
-fn what_only_the_simulator_knows_is_a_table_that_a_file_has_if_it_is_not_the_default() {
+fn the_simulation_table_is_written_only_if_it_is_not_the_default() {
     let usual = config("testbed = 'sim'").to_toml();
     assert!(!usual.contains("simulation"), "{usual}");
     let changed = config("[simulation]\nshort-log = true\nlog-write-us = [5, 20]").simulation;
@@ -80,7 +80,7 @@ fn what_only_the_simulator_knows_is_a_table_that_a_file_has_if_it_is_not_the_def
 }
 
 #[test]
-fn a_file_for_people_has_only_the_options_that_matter() {
+fn to_campaign_omits_default_options() {
     let text = "testbed = 'sim'\nrate = 5.0\nconcurrency = 12\n\
                 faults = [{ kind = 'kill', target = 'leader', at-ms = 1, duration-ms = 2 }]\n\
                 [simulation]\ncore = false\nstart-ms = [20, 200]";
@@ -104,7 +104,7 @@ core = false
 }
 
 #[test]
-fn a_file_for_people_means_the_same_run_also_where_a_default_depends_on_other_options() {
+fn to_campaign_round_trips_when_defaults_depend_on_other_options() {
     for text in [
         "seed = 0",
         "concurrency = 3",
@@ -127,8 +127,8 @@ fn a_directory_that_toml_cannot_express_is_refused() {
     use std::os::unix::ffi::OsStrExt;
     let out = PathBuf::from(std::ffi::OsStr::from_bytes(b"runs-\xff"));
     let options = TestOptions { out: Some(out), ..TestOptions::default() };
-    let problem = options.resolve(Seed(1)).expect_err("not UTF-8").to_string();
-    assert!(problem.starts_with("--out: "), "{problem}");
+    let error_of = options.resolve(Seed(1)).expect_err("not UTF-8").to_string();
+    assert!(error_of.starts_with("--out: "), "{error_of}");
 }
 
 #[test]
@@ -140,12 +140,12 @@ fn a_concurrency_is_a_number_or_a_multiple_of_the_nodes() {
 }
 
 #[test]
-fn commands_are_lines_or_tables_and_are_there_where_they_are_asked_for() {
+fn commands_parse_from_arrays_or_tables_and_expand_variables() {
     let config = config(
         "nemesis = ['application-command']\n[commands]\nflush = ['sh', '-c', 'echo {node}']\n\
          slow = { run = ['a'], undo = ['b', '{address}'] }\nsnapshot = ['s']",
     );
-    assert_eq!(config.commands.own_names(), ["flush", "slow"]);
+    assert_eq!(config.commands.custom_names(), ["flush", "slow"]);
     let on_n2 = config.commands.of_node("n2", "10.0.0.2");
     assert_eq!(on_n2["flush"].run.0[2], "echo n2");
     assert_eq!(on_n2["slow"].undo.as_ref().expect("an undo").0[1], "10.0.0.2");
@@ -191,17 +191,17 @@ fn every_invalid_value_is_refused_with_its_option() {
         ("testbed = 'moon'", "--testbed: unknown testbed `moon`. Use netns, ssh, attached or sim"),
         ("testbed = 'ssh'", "add --hosts hosts.toml"),
     ];
-    refused("", &cases);
+    assert_rejected("", &cases);
     config("out = '/dev/shm/runs'\ntestbed = 'sim'");
     let unsupported = [
         ("nemesis = ['disk-read-errors']", "--nemesis: the simulator does not support `disk-read-errors`"),
         ("nemesis = ['application']", "--nemesis: the simulator does not support `application`"),
         ("nemesis = ['application-failpoint']", "the simulator does not support `application-failpoint`"),
     ];
-    refused("testbed = 'sim'", &unsupported);
+    assert_rejected("testbed = 'sim'", &unsupported);
 }
 
-fn listed(fault: &str) -> String {
+fn explicit_fault(fault: &str) -> String {
     format!("faults = [{{ at-ms = 5, duration-ms = 10, {fault} }}]\n")
 }
 
@@ -227,28 +227,28 @@ fn explicit_faults_that_cannot_be_injected_are_refused_with_their_field() {
             "--faults: unknown command `x`",
         ),
     ] {
-        refused("", &[(&listed(fault), expected)]);
+        assert_rejected("", &[(&explicit_fault(fault), expected)]);
     }
 }
 
 const TWO_MACHINES: &str = "testbed = 'ssh'\nhosts = { hosts = [{ name = 'a', address = '10.0.0.1' }, { name = 'b', address = '10.0.0.2' }] }\n";
 
 #[test]
-fn libfaketime_is_refused_outside_of_the_testbed_on_this_machine() {
+fn libfaketime_requires_the_local_testbed() {
     assert_eq!(config("").clock_by, ClockBy::Own);
-    let by_library = config("clock-by = 'libfaketime'");
-    assert_eq!(by_library.clock_by, ClockBy::Libfaketime);
-    assert!(by_library.to_toml().contains("clock-by = \"libfaketime\"\n"));
+    let libfaketime = config("clock-by = 'libfaketime'");
+    assert_eq!(libfaketime.clock_by, ClockBy::Libfaketime);
+    assert!(libfaketime.to_toml().contains("clock-by = \"libfaketime\"\n"));
     let cases: [(&str, &str); 7] = [
         ("testbed = 'sim'", "clock-by: `libfaketime` works only with --testbed netns"),
         (TWO_MACHINES, "real-clock"),
         ("nemesis = ['resource']", "opens a file at each read of the clock"),
         ("nemesis = ['resource-descriptors']", "opens a file at each read of the clock"),
         ("nemesis = ['resource-memory']", "opens a file at each read of the clock"),
-        (&listed("kind = 'resource', target = 'one', fault = 'descriptors'"), "opens a file"),
-        (&listed("kind = 'clock', target = 'one', change = { drift-percent = 1001 }"), "at most 1000"),
+        (&explicit_fault("kind = 'resource', target = 'one', fault = 'descriptors'"), "opens a file"),
+        (&explicit_fault("kind = 'clock', target = 'one', change = { drift-percent = 1001 }"), "at most 1000"),
     ];
-    refused("clock-by = 'libfaketime'", &cases);
+    assert_rejected("clock-by = 'libfaketime'", &cases);
     let names = kinds(&config("clock-by = 'libfaketime'\nnemesis = ['all']"));
     assert!(names.contains(&"resource-processor") && !names.contains(&"resource"), "{names:?}");
 }
@@ -262,16 +262,16 @@ fn any_fault_can_be_given_explicitly_and_the_simulator_refuses_those_it_does_not
         ("kind = 'restart', target = 'one', data = 'stale'", false),
         ("kind = 'disk', target = 'one', fault = 'reads-fail'", false),
     ] {
-        config(&listed(fault));
-        let simulated = options(&format!("testbed = 'sim'\n{}", listed(fault))).resolve(Seed(1));
+        config(&explicit_fault(fault));
+        let simulated = options(&format!("testbed = 'sim'\n{}", explicit_fault(fault))).resolve(Seed(1));
         assert_eq!(simulated.is_ok(), is_simulated, "{fault}");
-        let problem = simulated.err().map(|error| error.to_string()).unwrap_or_default();
-        assert!(is_simulated || problem.contains("the simulator does not support"), "{problem}");
+        let error_of = simulated.err().map(|error| error.to_string()).unwrap_or_default();
+        assert!(is_simulated || error_of.contains("the simulator does not support"), "{error_of}");
     }
 }
 
 #[test]
-fn machines_are_the_nodes_and_a_run_records_them() {
+fn the_inventory_determines_the_nodes() {
     let config = config(TWO_MACHINES);
     assert_eq!((config.nodes, config.node_names()), (2, vec!["a".to_owned(), "b".to_owned()]));
     let cases = [
@@ -279,8 +279,8 @@ fn machines_are_the_nodes_and_a_run_records_them() {
         ("nemesis = ['partition-client-links']", "does not work with --testbed ssh"),
         ("nemesis = ['membership']", "does not work with --testbed ssh"),
     ];
-    refused(TWO_MACHINES, &cases);
-    refused("", &[(&TWO_MACHINES.replace("'ssh'", "'netns'"), "are for --testbed ssh")]);
+    assert_rejected(TWO_MACHINES, &cases);
+    assert_rejected("", &[(&TWO_MACHINES.replace("'ssh'", "'netns'"), "are for --testbed ssh")]);
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn a_running_cluster_has_only_the_faults_that_its_file_allows() {
         (with_restart, "clock", "only partition, network, pause and kill"),
         (with_restart, "partition-client-links", "does not work with --testbed attached"),
     ] {
-        refused("", &[(&attached(more, nemesis), expected)]);
+        assert_rejected("", &[(&attached(more, nemesis), expected)]);
     }
     for (more, expected) in [
         ("faults = true, ", &["partition", "network"][..]),
@@ -310,18 +310,18 @@ fn a_running_cluster_has_only_the_faults_that_its_file_allows() {
     ] {
         assert_eq!(kinds(&config(&attached(more, "all"))), expected, "{more}");
     }
-    let pause = listed("kind = 'pause', target = 'one'");
-    refused(&attached("", "none"), &[(&pause, "--faults: `pause`: Labrys injects faults")]);
+    let pause = explicit_fault("kind = 'pause', target = 'one'");
+    assert_rejected(&attached("", "none"), &[(&pause, "--faults: `pause`: Labrys injects faults")]);
     let with_port = "hosts = { hosts = { n1 = '10.0.0.1:2379' } }";
-    refused("testbed = 'ssh'", &[(with_port, "--hosts: `10.0.0.1:2379`: remove the port.")]);
+    assert_rejected("testbed = 'ssh'", &[(with_port, "--hosts: `10.0.0.1:2379`: remove the port.")]);
 }
 
 #[test]
-fn machine_clocks_are_changed_only_on_request_and_only_as_machines_can() {
+fn real_clock_faults_are_opt_in_and_limited() {
     let real = TWO_MACHINES.replace("hosts = { ", "hosts = { real-clock = true, ");
     assert!(config(&format!("nemesis = ['clock', 'clock-jump']\n{real}")).hosts.real_clock);
     assert!(!config(TWO_MACHINES).hosts.real_clock);
-    let fault = |change: &str| listed(&format!("kind = 'clock', target = 'one', change = {change}"));
+    let fault = |change: &str| explicit_fault(&format!("kind = 'clock', target = 'one', change = {change}"));
     let cases: [(&str, &str); 4] = [
         ("nemesis = ['clock-skew']", "`clock-skew` does not work with the real clocks of machines"),
         ("nemesis = ['clock-strobe']", "--nemesis: `clock-strobe` does not work with the"),
@@ -331,7 +331,7 @@ fn machine_clocks_are_changed_only_on_request_and_only_as_machines_can() {
             "--faults: a machine's own clock can run 10 percent fast or slow at most",
         ),
     ];
-    refused(&real, &cases);
+    assert_rejected(&real, &cases);
     for (more, _) in cases {
         // The store's own clock supports all of them.
         config(&format!("{more}\n{TWO_MACHINES}"));
@@ -340,7 +340,7 @@ fn machine_clocks_are_changed_only_on_request_and_only_as_machines_can() {
 }
 
 #[test]
-fn a_mistake_in_a_file_is_named_with_file_and_line() {
+fn parse_errors_name_the_file_and_line() {
     for (text, expected) in [
         ("nodes = 3\nnemisis = []", ["line 2", "nemisis"]),
         ("[simulation]\ncores = true", ["line 2", "cores"]),
@@ -370,5 +370,5 @@ fn ext4_supports_power_cuts_and_no_other_disk_fault() {
         ("testbed = 'sim'", "the simulator has its own disks. Remove `disk`"),
         (TWO_MACHINES, "disk: `ext4` works only with --testbed netns"),
     ];
-    refused("disk = 'ext4'", &cases);
+    assert_rejected("disk = 'ext4'", &cases);
 }

@@ -12,6 +12,6 @@ mod planned;
 
 pub(crate) use budget::OutageBudget;
 pub use driver::{FaultDriver, NemesisSetup, describe};
-pub use generator::{Action, PlannedFaults, Signals, Unmet, operation, step_of};
+pub use generator::{Action, PlannedFaults, Signals, SkippedFaults, operation, step_of};
 pub(crate) use link::NemesisProcess;
 pub use planned::{coverage, planned, unplanned_faults, without_unplanned_faults};

@@ -65,7 +65,7 @@ fn plan_config(config: &TestConfig) -> Result<PlanConfig, ConfigError> {
     Ok(PlanConfig {
         interval_ms,
         failover_ms,
-        intervals_ms: config.own_intervals()?.into_iter().map(own_interval).collect(),
+        intervals_ms: config.kind_intervals()?.into_iter().map(own_interval).collect(),
         fault_period_ms: if config.fault_free.is_zero() { 0 } else { milliseconds(config.fault_free_every) },
         fault_free_ms: milliseconds(config.fault_free),
         outage_percent: config.outage_budget,

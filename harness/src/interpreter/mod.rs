@@ -53,7 +53,7 @@ pub use worker::completion;
 use worker::{Report, Worker, WorkerContext};
 
 /// The interpreter's settings.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterpreterConfig {
     pub client_threads: usize,
@@ -77,7 +77,7 @@ impl Default for InterpreterConfig {
 }
 
 /// The components that the interpreter drives.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone)]
 pub struct Components {
     pub clients: Arc<dyn ClientFactory>,
@@ -109,7 +109,7 @@ impl Counters {
 }
 
 /// How a run ended.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunEnd {
     Exhausted,

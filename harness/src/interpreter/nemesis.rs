@@ -56,16 +56,16 @@ async fn perform(context: &WorkerContext, op: &Op) -> Result<Event> {
     record(op.value.clone(), None)?;
     let performed =
         tokio::time::timeout(OPERATION_TIMEOUT, catch(context.components.nemesis.invoke(op))).await;
-    let (error, what) = match performed {
+    let (error, reason) = match performed {
         Ok(Ok((value, error))) => return Ok(record(value, error)?),
         Ok(Err(message)) => {
-            let what = format!("it panicked: {message}");
-            (Value::vector(vec![Value::keyword("nemesis-panicked"), Value::from(message)]), what)
+            let reason = format!("it panicked: {message}");
+            (Value::vector(vec![Value::keyword("nemesis-panicked"), Value::from(message)]), reason)
         }
         Err(_) => {
             (Value::keyword("timeout"), format!("it timed out after {} s", OPERATION_TIMEOUT.as_secs()))
         }
     };
     record(op.value.clone(), Some(error))?;
-    bail!("the nemesis failed: {what}")
+    bail!("the nemesis failed: {reason}")
 }

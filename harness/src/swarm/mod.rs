@@ -23,7 +23,7 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use crate::config::{
     ATTACHED, ClockBy, Concurrency, InboundCut, NETNS, SIMULATOR, SSH, SimulationOptions, TestConfig,
-    TestOptions, is_level_of, joined, tolerated,
+    TestOptions, is_valid_consistency, merge_options, tolerated_families,
 };
 use crate::faults::planned;
 use crate::system::{Choice, Condition, Description};
@@ -67,14 +67,14 @@ const ALSO_NEEDED: [(&str, Family); 3] = [
 
 /// Returns `given` with its unset options randomized from `seed`. `missing` lists the fault families that the testbed
 /// does not support.
-pub fn drawn(given: TestOptions, seed: Seed, description: &Description, missing: &[Family]) -> TestOptions {
+pub fn randomize(given: TestOptions, seed: Seed, description: &Description, missing: &[Family]) -> TestOptions {
     let swarm = Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, missing };
     let drawn = swarm.options();
     given.or(drawn)
 }
 
 /// Formats the randomized options as flags of `labrys test`, omitting those that are the same in every default run.
-pub fn in_words(given: &TestOptions, config: &TestConfig) -> String {
+pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
     let duration = |duration: Duration| humantime::format_duration(duration).to_string().replace(' ', "");
     let is_usual = config.consistency == Level::default().name();
     let is_longer = config.time_limit > tables::TIME_LIMIT_BOUNDS.0;
@@ -280,7 +280,7 @@ impl<'a> Swarm<'a> {
         let has_levels = DataModel::named(workload.model).is_some() || workload.name == sessions::NAME;
         let offered = self.description.consistency.iter();
         let levels: Vec<&String> =
-            offered.filter(|level| has_levels && is_level_of(workload.name, level)).collect();
+            offered.filter(|level| has_levels && is_valid_consistency(workload.name, level)).collect();
         levels.choose(&mut self.rng("consistency")).map(|level| (*level).clone())
     }
 
@@ -378,14 +378,14 @@ impl<'a> Swarm<'a> {
         let Ok(kind) = name.parse::<FaultKind>() else { return false };
         let is_supported = match self.testbed() {
             SIMULATOR => !kind.needs_real_nodes(),
-            SSH | ATTACHED => kind.is_for_agents(),
+            SSH | ATTACHED => kind.is_supported_by_agents(),
             _ => true,
         };
         let has_failpoints = self.description.when.contains_key(&Condition::Failpoints);
         let window = Window { node_count: nodes, duration_ms: 1_000 };
         is_supported
-            && ALSO_NEEDED.iter().all(|(what, family)| *what != kind.what() || self.has_family(*family))
-            && (has_failpoints || kind.what() != "application-failpoint")
+            && ALSO_NEEDED.iter().all(|(what, family)| *what != kind.name() || self.has_family(*family))
+            && (has_failpoints || kind.name() != "application-failpoint")
             && !kind.generate(&mut Seed(0).rng(), window).is_empty()
     }
 
@@ -406,7 +406,7 @@ impl<'a> Swarm<'a> {
         let mut names: BTreeSet<&str> =
             self.given.nemesis.iter().flatten().map(|entry| kind_name(entry)).collect();
         if names.contains("all") {
-            names.extend(tolerated().map(|name| -> &str { name }));
+            names.extend(tolerated_families().map(|name| -> &str { name }));
         }
         // Under libfaketime, the clock jumps slightly whenever its rate changes.
         names.extend((self.given.clock_by == Some(ClockBy::Libfaketime)).then_some("clock-jump"));
@@ -442,7 +442,7 @@ impl<'a> Swarm<'a> {
                 needed.extend(choice.with.iter().cloned());
             }
         }
-        (joined(Some(needed), Some(drawn)).unwrap_or_default(), excluded)
+        (merge_options(Some(needed), Some(drawn)).unwrap_or_default(), excluded)
     }
 }
 

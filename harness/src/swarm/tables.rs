@@ -48,7 +48,7 @@ pub const TIME_LIMIT: u32 = 30;
 
 /// Minimum and maximum duration of such a run.
 pub const TIME_LIMIT_BOUNDS: (Duration, Duration) =
-    (crate::config::USUAL_TIME_LIMIT, Duration::from_secs(180));
+    (crate::config::DEFAULT_TIME_LIMIT, Duration::from_secs(180));
 
 /// Numbers of kinds from a row of [`KINDS`] in one run.
 pub const KINDS_PER_ROW: &[(u32, usize)] = &[(1, 1), (2, 2), (2, 3)];

@@ -27,7 +27,7 @@ fn given(text: &str) -> TestOptions {
 
 fn of(options: &TestOptions, seed: u64) -> TestOptions {
     let description = Description::parse(SYSTEM, Path::new("system.toml")).expect("a description");
-    drawn(options.clone(), Seed(seed), &description, &[])
+    randomize(options.clone(), Seed(seed), &description, &[])
 }
 
 fn resolved(text: &str, seed: u64) -> TestConfig {
@@ -56,11 +56,11 @@ fn uncovered_workloads_and_faults_are_listed() {
     let expected =
         ["workloads register, watch", "faults network, power-cut, application, membership, resource"];
     let sorted = |phrase: &str| phrase.split([' ', ',']).map(str::to_owned).collect::<BTreeSet<_>>();
-    let named = not_drawn(&given(""), &one, &description);
+    let named = not_randomize(&given(""), &one, &description);
     assert!(named.iter().map(|phrase| sorted(phrase)).eq(expected.map(sorted)), "{named:?}");
-    assert_eq!(not_drawn(&given("nemesis = ['kill']"), &one, &description), [expected[0]]);
+    assert_eq!(not_randomize(&given("nemesis = ['kill']"), &one, &description), [expected[0]]);
     let many: Vec<TestConfig> = (0..50).map(|seed| resolved("", seed)).collect();
-    assert_eq!(not_drawn(&given(""), &many, &description), Vec::<String>::new());
+    assert_eq!(not_randomize(&given(""), &many, &description), Vec::<String>::new());
 }
 
 fn families(config: &TestConfig) -> Vec<Family> {
@@ -68,7 +68,7 @@ fn families(config: &TestConfig) -> Vec<Family> {
 }
 
 #[test]
-fn every_row_of_every_table_is_drawn() {
+fn every_row_of_every_table_is_randomize() {
     let real: Vec<Family> = tables::KINDS.iter().map(|(family, ..)| *family).collect();
     assert_eq!(seen("", families), BTreeSet::from_iter(real.iter().copied()));
     let simulated = real.iter().copied().filter(|family| !family.needs_real_nodes());
@@ -95,7 +95,7 @@ fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
     let description =
         Description::parse(&SYSTEM.replace("'lease', 'watch']", offered), Path::new("system.toml"));
     let description = description.expect("a description");
-    let workload = |seed| drawn(TestOptions::default(), Seed(seed), &description, &[]).workload;
+    let workload = |seed| randomize(TestOptions::default(), Seed(seed), &description, &[]).workload;
     let workloads: Vec<String> = (7_000..7_038).filter_map(workload).collect();
     for ten in workloads.windows(10) {
         assert!(main.iter().all(|name| ten.iter().any(|drawn| drawn == name)), "{ten:?}");
@@ -186,7 +186,7 @@ fn an_option_value_can_be_restricted_to_some_testbeds() {
     let description = Description::parse(&text, Path::new("system.toml")).expect("a description");
     let timeouts = |testbed: &str| -> BTreeSet<String> {
         let options = given(&format!("testbed = '{testbed}'"));
-        let drawn = |seed| drawn(options.clone(), Seed(seed), &description, &[]).option.unwrap_or_default();
+        let drawn = |seed| randomize(options.clone(), Seed(seed), &description, &[]).option.unwrap_or_default();
         (0..50).flat_map(drawn).filter(|option| option.starts_with("timeout=")).collect()
     };
     assert_eq!(timeouts("netns"), BTreeSet::from(["timeout=9".to_owned()]));
@@ -220,7 +220,7 @@ fn transactions_draw_an_isolation_level_and_sessions_a_guarantee() {
     let text = SYSTEM.replace("port = 1", "port = 1\nconsistency = ['pram', 'serializable']");
     let description = Description::parse(&text, Path::new("system.toml")).expect("a description");
     let consistency = |workload: &str| {
-        let options = drawn(given(&format!("workload = '{workload}'")), Seed(1), &description, &[]);
+        let options = randomize(given(&format!("workload = '{workload}'")), Seed(1), &description, &[]);
         options.resolve(Seed(1)).expect("a configuration").consistency
     };
     let drawn = ["sessions", "rw-register", "register"].map(consistency);
@@ -236,18 +236,18 @@ fn only_supported_faults_are_chosen() {
     let description = Description::parse(SYSTEM, Path::new("system.toml")).expect("a description");
     let kinds = (0..200).flat_map(|seed| {
         let missing = [Family::Disk, Family::PowerCut];
-        drawn(TestOptions::default(), Seed(seed), &description, &missing).nemesis.unwrap_or_default()
+        randomize(TestOptions::default(), Seed(seed), &description, &missing).nemesis.unwrap_or_default()
     });
     assert!({ kinds }.all(|kind| !kind.starts_with("disk") && !kind.starts_with("power-cut")));
     for seed in 0..200 {
-        let options = drawn(TestOptions::default(), Seed(seed), &description, &[Family::Network]);
+        let options = randomize(TestOptions::default(), Seed(seed), &description, &[Family::Network]);
         let drops_data = options
             .nemesis
             .iter()
             .flatten()
             .any(|kind| ALSO_NEEDED.contains(&(kind_name(kind), Family::Network)));
         assert!(!drops_data && options.inbound_cut.is_none(), "{options:?}");
-        let options = drawn(TestOptions::default(), Seed(seed), &description, &[Family::PowerCut]);
+        let options = randomize(TestOptions::default(), Seed(seed), &description, &[Family::PowerCut]);
         assert!(options.nemesis.iter().flatten().all(|kind| !kind.contains("power-cut")), "{options:?}");
     }
 }
@@ -256,11 +256,11 @@ fn only_supported_faults_are_chosen() {
 fn only_randomized_options_are_printed_as_flags() {
     let options = given("nodes = 3\nnemesis = ['kill']\noption = ['quorum=true']");
     let config = of(&options, 5).resolve(Seed(5)).expect("valid");
-    let words = in_words(&options, &config);
-    assert!(words.starts_with("--workload "), "{words}");
-    assert!(words.contains(" --option reads="), "{words}");
+    let flags = describe_randomized(&options, &config);
+    assert!(flags.starts_with("--workload "), "{flags}");
+    assert!(flags.contains(" --option reads="), "{flags}");
     for given in ["--nodes", "--nemesis ", "quorum"] {
-        assert!(!words.contains(given), "{words}");
+        assert!(!flags.contains(given), "{flags}");
     }
 }
 
@@ -290,7 +290,7 @@ fn a_run_with_faults_lasts_for_thirty_failovers() {
     ] {
         let config = resolved(&text, 1);
         assert_eq!(config.time_limit, Duration::from_secs(seconds), "{text}");
-        let words = in_words(&given(&text), &config);
-        assert_eq!(words.contains("--time-limit"), seconds > 30, "{text}: {words}");
+        let flags = describe_randomized(&given(&text), &config);
+        assert_eq!(flags.contains("--time-limit"), seconds > 30, "{text}: {flags}");
     }
 }

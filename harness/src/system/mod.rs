@@ -13,7 +13,7 @@ mod agreement;
 mod cluster;
 mod description;
 mod fresh_keys;
-mod needs;
+mod settings;
 mod node;
 mod observation;
 mod offset;
@@ -40,7 +40,7 @@ pub use cluster::{Cluster, ClusterSignals, Readiness};
 pub use description::{
     Addition, Choice, ClientKind, Condition, Description, Exits, List, SystemOption, Versions,
 };
-pub use needs::{Needs, NodeClock, RunningCluster};
+pub use settings::{ClusterSettings, NodeClock, AttachedCluster};
 pub use observation::{Observation, observed, recovery};
 pub(crate) use processes::{NodeProcess, Processes};
 pub(crate) use program::not_found;

@@ -4,26 +4,26 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use labrys_nemesis::{ClockMeans, Commands, DaemonSpec, Host, Libfaketime};
+use labrys_nemesis::{ClockMechanism, Commands, DaemonSpec, Host, Libfaketime};
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
 use super::cluster::join_existing;
-use super::{Condition, Description, Needs, NodeClock, System, Variables};
+use super::{Condition, Description, ClusterSettings, NodeClock, System, Variables};
 
-pub(super) fn data_directory(directory: &Path, needs: &Needs) -> PathBuf {
-    if needs.disk_faults { disks::mount_point(directory).join("data") } else { directory.join("data") }
+pub(super) fn data_directory(directory: &Path, settings: &ClusterSettings) -> PathBuf {
+    if settings.disk_faults { disks::mount_point(directory).join("data") } else { directory.join("data") }
 }
 
 /// Returns the directory in which a node finds the description's files.
-fn system_directory(system: &System, directory: &Path, needs: &Needs) -> PathBuf {
-    if needs.has_uploaded_files { directory.join(SYSTEM_DIRECTORY) } else { system.directory.clone() }
+fn system_directory(system: &System, directory: &Path, settings: &ClusterSettings) -> PathBuf {
+    if settings.has_uploaded_files { directory.join(SYSTEM_DIRECTORY) } else { system.directory.clone() }
 }
 
 /// Returns the path of a node's program, which may be one of the description's files.
-fn program(system: &System, directory: &Path, needs: &Needs) -> PathBuf {
-    match needs.program.strip_prefix(&system.directory) {
-        Ok(file) => system_directory(system, directory, needs).join(file),
-        Err(_) => needs.program.clone(),
+fn program(system: &System, directory: &Path, settings: &ClusterSettings) -> PathBuf {
+    match settings.program.strip_prefix(&system.directory) {
+        Ok(file) => system_directory(system, directory, settings).join(file),
+        Err(_) => settings.program.clone(),
     }
 }
 
@@ -47,7 +47,7 @@ pub(super) fn all_options(
 pub(super) fn variables_of(
     system: &System,
     hosts: &[(Arc<dyn Host>, PathBuf)],
-    needs: &Needs,
+    settings: &ClusterSettings,
     options: &BTreeMap<String, String>,
 ) -> Vec<Variables> {
     let description = &system.description;
@@ -59,16 +59,16 @@ pub(super) fn variables_of(
             ("node", host.name().to_owned()),
             ("number", (node + 1).to_string()),
             ("address", host.address().to_string()),
-            ("port", needs.port(node, description).to_string()),
+            ("port", settings.port(node, description).to_string()),
             ("first", first.clone()),
             ("nodes", hosts.len().to_string()),
             ("majority", (hosts.len() / 2 + 1).to_string()),
             ("directory", path(directory)),
-            ("data", path(&data_directory(directory, needs))),
-            ("program", path(&program(system, directory, needs))),
-            ("system", path(&system_directory(system, directory, needs))),
-            ("seed", needs.seed.fork(&system.short_name()).fork_index(node as u64).to_string()),
-            ("consistency", needs.consistency.clone()),
+            ("data", path(&data_directory(directory, settings))),
+            ("program", path(&program(system, directory, settings))),
+            ("system", path(&system_directory(system, directory, settings))),
+            ("seed", settings.seed.fork(&system.short_name()).fork_index(node as u64).to_string()),
+            ("consistency", settings.consistency.clone()),
             ("clock-file", path(&directory.join("clock.json"))),
         ];
         texts.into_iter().for_each(|(name, value)| variables.set(name, value));
@@ -92,7 +92,7 @@ pub(super) fn variables_of(
 /// Returns the arguments that options and `when` conditions add to the start command.
 pub(super) fn extra_arguments(
     description: &Description,
-    needs: &Needs,
+    settings: &ClusterSettings,
     options: &BTreeMap<String, String>,
     variables: &Variables,
 ) -> Vec<String> {
@@ -110,11 +110,11 @@ pub(super) fn extra_arguments(
             (None, None) => {}
         }
     }
-    for condition in conditions(needs) {
+    for condition in conditions(settings) {
         let Some(addition) = description.when.get(&condition) else { continue };
         match condition {
             Condition::Defect => arguments.extend(
-                needs
+                settings
                     .defects
                     .iter()
                     .flat_map(|defect| with(&[("defect", defect)]).fill_line(&addition.arguments)),
@@ -126,25 +126,25 @@ pub(super) fn extra_arguments(
 }
 
 /// Returns the `when` conditions that hold in this run.
-fn conditions(needs: &Needs) -> Vec<Condition> {
-    let clock = needs.clock.as_ref().map(|clock| match clock {
+fn conditions(settings: &ClusterSettings) -> Vec<Condition> {
+    let clock = settings.clock.as_ref().map(|clock| match clock {
         NodeClock::File => Condition::ClockFile,
         NodeClock::Libfaketime(_) => Condition::Libfaketime,
     });
-    let defect = (!needs.defects.is_empty()).then_some(Condition::Defect);
-    let failpoints = needs.failpoints.then_some(Condition::Failpoints);
+    let defect = (!settings.defects.is_empty()).then_some(Condition::Defect);
+    let failpoints = settings.failpoints.then_some(Condition::Failpoints);
     [defect, clock, failpoints].into_iter().flatten().collect()
 }
 
 pub(super) fn daemon_spec(
     system: &System,
-    needs: &Needs,
+    settings: &ClusterSettings,
     directory: &Path,
     variables: &Variables,
     extra: &[String],
 ) -> Result<DaemonSpec, String> {
     let description = &system.description;
-    let additions = conditions(needs).into_iter().filter_map(|condition| description.when.get(&condition));
+    let additions = conditions(settings).into_iter().filter_map(|condition| description.when.get(&condition));
     // Put the program directories in `PATH`, for the node's child processes.
     let directories = join_existing(&description.program_directories);
     let path = std::env::var("PATH").ok().filter(|_| !directories.is_empty());
@@ -159,33 +159,33 @@ pub(super) fn daemon_spec(
     let mut commands: Option<Commands> =
         description.commands(variables).map_err(|error| format!("commands: {}", error.message()))?;
     if let Some(commands) = &mut commands {
-        commands.failpoints = commands.failpoints.take().filter(|_| needs.failpoints);
+        commands.failpoints = commands.failpoints.take().filter(|_| settings.failpoints);
         if let Some(membership) = &mut commands.membership {
             membership.joiner_args.extend(extra.iter().cloned());
         }
     }
     let arguments = variables.fill_line(&description.start[1..]);
     let spec = DaemonSpec {
-        program: program(system, directory, needs),
+        program: program(system, directory, settings),
         args: arguments.into_iter().chain(extra.iter().cloned()).collect(),
         env,
         directory: directory.to_owned(),
         log_file: directory.join(format!("{}.log", system.short_name())),
         port: variables.fill("{port}").parse().ok(),
-        clock: needs.clock.as_ref().map(|clock| clock_means(directory, clock)),
+        clock: settings.clock.as_ref().map(|clock| clock_mechanism(directory, clock)),
         commands,
-        data_directory: Some(data_directory(directory, needs)),
-        disk_file: needs.disk_faults.then(|| disks::command_file(directory)),
+        data_directory: Some(data_directory(directory, settings)),
+        disk_file: settings.disk_faults.then(|| disks::command_file(directory)),
     };
     // The nemesis writes the spec to its journal, and conceals only registered secrets there.
     labrys_sanitize::secrets::register_url_passwords(&serde_json::to_string(&spec).unwrap_or_default());
     Ok(spec)
 }
 
-fn clock_means(directory: &Path, clock: &NodeClock) -> ClockMeans {
+fn clock_mechanism(directory: &Path, clock: &NodeClock) -> ClockMechanism {
     match clock {
-        NodeClock::File => ClockMeans::File(directory.join("clock.json")),
-        NodeClock::Libfaketime(library) => ClockMeans::Libfaketime(Box::new(Libfaketime {
+        NodeClock::File => ClockMechanism::File(directory.join("clock.json")),
+        NodeClock::Libfaketime(library) => ClockMechanism::Libfaketime(Box::new(Libfaketime {
             library: library.clone(),
             file: directory.join("faketime"),
             // The name need not be unique across runs: each has its own `/dev/shm`.

@@ -4,7 +4,7 @@ use labrys_history::{Draft, EventKind, Process, Value};
 
 /// A fact that the harness observed about a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "names say what they are")]
+#[allow(missing_docs, reason = "self-explanatory")]
 pub enum Observation {
     // The node reports that it is or was the leader of a term.
     Leader {

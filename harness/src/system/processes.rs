@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use labrys_nemesis::{
-    DaemonSpec, DiskError, Host, HostError, PressedProcess, ProcessIdentity, ProcessState, Signal,
-    errors_file, may_end_of_memory, pressed_file,
+    DaemonSpec, DiskError, Host, HostError, MemoryLimitRecord, ProcessIdentity, ProcessState, Signal,
+    errors_file, may_have_run_out_of_memory, memory_limits_file,
 };
 use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
 use labrys_testbed::process::wait_for;
@@ -158,10 +158,10 @@ impl Processes {
             }
         }
         if exits.iter().any(may_be_out_of_memory) {
-            let pressed = self.memory_limited_processes(node)?;
+            let limits = self.memory_limited_processes(node)?;
             for exit in &mut exits {
                 exit.expected |= may_be_out_of_memory(exit)
-                    && may_end_of_memory(&pressed, host.as_ref(), exit.process, Some(exit.unix_ms));
+                    && may_have_run_out_of_memory(&limits, host.as_ref(), exit.process, Some(exit.unix_ms));
             }
         }
         Ok(exits)
@@ -191,9 +191,9 @@ impl Processes {
     }
 
     /// Returns the processes whose memory the nemesis limited, and until when.
-    fn memory_limited_processes(&self, node: usize) -> Result<Vec<PressedProcess>> {
+    fn memory_limited_processes(&self, node: usize) -> Result<Vec<MemoryLimitRecord>> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
-        Ok(lines_of(host.as_ref(), &pressed_file(&spec.directory))?)
+        Ok(lines_of(host.as_ref(), &memory_limits_file(&spec.directory))?)
     }
 
     /// Restarts daemons that exited because of a disk fault, a memory limit or a failpoint. A daemon may exit only
@@ -328,7 +328,7 @@ mod tests {
 "#;
         std::fs::write(directory.join(lifecycle::LIFECYCLE), killed).expect("written");
         let is_expected = |lines: &[&str]| {
-            std::fs::write(pressed_file(&directory), lines.join("\n")).expect("written");
+            std::fs::write(memory_limits_file(&directory), lines.join("\n")).expect("written");
             processes.exits(0).expect("noted")[0].expected
         };
         let begun = r#"{"pid":7,"start_ticks":9}"#;

@@ -36,7 +36,7 @@ pub enum Finding {
 }
 
 /// A step and its result.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     pub what: &'static str,

@@ -1,7 +1,7 @@
 //! Clock faults on real nodes of the reference store. A node's clock is read through its reported uptime, which uses
 //! the same clock as its leases.
 
-use labrys_nemesis::{ClockChange, ClockMeans, Effect, Fault, FaultReport, Nodes};
+use labrys_nemesis::{ClockChange, ClockMechanism, Effect, Fault, FaultReport, Nodes};
 
 use super::nemesis::{Fixture, FixtureTest, effects};
 use super::scenario::{Identity, Result, contains, eventually, same};
@@ -32,8 +32,8 @@ impl Fixture {
     fn assert_clean(&self) -> Result {
         for node in 0..3 {
             let (file, right) = match self.db.daemon_spec(node).clock.ok_or("no clock")? {
-                ClockMeans::File(file) => (file, "\"rate_permille\":1000,\"jumps_ms\":{}"),
-                ClockMeans::Libfaketime(means) => (means.file, "\"rate_permille\":1000,\"jumps\":{}"),
+                ClockMechanism::File(file) => (file, "\"rate_permille\":1000,\"jumps_ms\":{}"),
+                ClockMechanism::Libfaketime(libfaketime) => (libfaketime.file, "\"rate_permille\":1000,\"jumps\":{}"),
             };
             if file.exists() {
                 contains(&std::fs::read_to_string(&file)?, right)?;

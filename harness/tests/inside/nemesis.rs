@@ -12,7 +12,7 @@ use std::time::Duration;
 use labrys_harness::system::{Cluster, NodeClock, Observation, set_up_and_start, wait_until_recovered};
 use labrys_nemesis::{
     CommandLine, DaemonSpec, DiskKind, Effect, Fault, FaultReport, Host, NemesisClient, NodeCommand, Nodes,
-    Patience, Programs, ServeConfig, find_libfaketime, heal, hold_packets, limit_cpu, outlive_the_terminal,
+    Timeouts, Programs, ServeConfig, find_libfaketime, heal, hold_packets, limit_cpu, ignore_terminal_signals,
     read_journal, serve,
 };
 use labrys_testbed::disks::Disks;
@@ -120,7 +120,7 @@ impl Fixture {
                 cpu: command_for("cpu"),
                 clock: Vec::new(),
             },
-            patience: Patience::default(),
+            timeouts: Timeouts::default(),
         };
         let config =
             NemesisConfig { testbed, serve, faults: Vec::new(), ready_file: directory.join("ready") };
@@ -193,7 +193,7 @@ impl Fixture {
     pub fn heals(&self, faults: usize) -> Result {
         for expected in [faults, 0] {
             let hosts = hosts_from(&self.config.testbed)?;
-            let healed = heal(hosts, &self.config.serve.journal, Patience::default())?;
+            let healed = heal(hosts, &self.config.serve.journal, Timeouts::default())?;
             same("faults undone", healed.len(), expected)?;
         }
         Ok(())
@@ -253,7 +253,7 @@ fn harness_that_is_killed(_: &TestNamespaces, arguments: &[String]) -> Result {
 
 fn serve_faults(_: &TestNamespaces, arguments: &[String]) -> Result {
     let config: NemesisConfig = serde_json::from_str(arguments.first().ok_or("no setting")?)?;
-    outlive_the_terminal()?;
+    ignore_terminal_signals()?;
     let socket = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     let hosts = hosts_from(&config.testbed)?;
     serve(config.serve, hosts, socket.try_clone()?, socket)?;

@@ -79,9 +79,9 @@ fn links_that_are_cut(fixture: &Fixture) -> Result<BTreeSet<(usize, usize)>> {
             // On a slow machine, even an intact link may need a second attempt.
             let mut tries = [100, 400].into_iter();
             let is_cut = loop {
-                let Some(patience_ms) = tries.next() else { break true };
-                let patience = Duration::from_millis(patience_ms);
-                let tried = host.in_network(|| TcpStream::connect_timeout(&address, patience));
+                let Some(timeout_ms) = tries.next() else { break true };
+                let timeout = Duration::from_millis(timeout_ms);
+                let tried = host.in_network(|| TcpStream::connect_timeout(&address, timeout));
                 match tried? {
                     Ok(_) => break false,
                     Err(error) if error.kind() == ErrorKind::TimedOut => {}

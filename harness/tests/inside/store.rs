@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrys_harness::system::{
-    Cluster, Needs, NodeClock, Observation, System, find_program, set_up_and_start, wait_until_ready,
+    Cluster, ClusterSettings, NodeClock, Observation, System, find_program, set_up_and_start, wait_until_ready,
     wait_until_recovered,
 };
 use labrys_nemesis::DiskKind;
@@ -77,15 +77,15 @@ pub fn cluster_on(
     let start = |(program, kind): (&[String], DiskKind)| Disks::start(hosts.clone(), program, kind);
     let disks = disk.map(start).transpose()?;
     let system = system()?;
-    let needs = Needs {
+    let settings = ClusterSettings {
         defects: defects.iter().map(|defect| (*defect).to_owned()).collect(),
         clock,
         failpoints: true,
         disk_faults: disks.is_some(),
         observer_address: Some(OBSERVER_ADDRESS.into()),
-        ..Needs::only(find_program(&system)?, Seed(7))
+        ..ClusterSettings::new(find_program(&system)?, Seed(7))
     };
-    Ok((Cluster::new(&system, hosts, &needs)?, testbed.config().clone(), disks))
+    Ok((Cluster::new(&system, hosts, &settings)?, testbed.config().clone(), disks))
 }
 
 pub fn runtime() -> Result<tokio::runtime::Runtime> {

@@ -111,8 +111,8 @@ fn cut(namespaces: &TestNamespaces, arguments: &[String]) -> Result {
     let [first, second, third] = &hosts[..] else { return Err("three nodes".into()) };
     let target = SocketAddr::new(first.address(), 7000);
     let _listener = first.in_network(|| TcpListener::bind(target))??;
-    let connect = |from: &LocalHost, patience: u64| {
-        let tried = from.in_network(|| TcpStream::connect_timeout(&target, Duration::from_millis(patience)));
+    let connect = |from: &LocalHost, timeout: u64| {
+        let tried = from.in_network(|| TcpStream::connect_timeout(&target, Duration::from_millis(timeout)));
         tried.map(|connected| connected.map(|_| ()).map_err(|error| error.kind()))
     };
     same("before the cut", connect(second, 5000)?, Ok(()))?;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use labrys_harness::faults::{PlannedFaults, Signals};
 use labrys_harness::system::ClusterSignals;
-use labrys_nemesis::{Fault, Happening, Schedule, Scheduled, Target, Trigger};
+use labrys_nemesis::{Fault, TriggerEvent, Schedule, Scheduled, Target, Trigger};
 use labrys_seed::Seed;
 use labrys_testbed::OBSERVER_ADDRESS;
 use labrys_workloads::generator::{BoxGenerator, Generator as _, Peek, Threads};
@@ -78,7 +78,7 @@ impl Waiting {
     fn new(fixture: &Fixture) -> Result<Waiting> {
         let fault = Scheduled {
             id: 1,
-            trigger: Some(Trigger::After(Happening::NewLeader)),
+            trigger: Some(Trigger::After(TriggerEvent::NewLeader)),
             ..Scheduled::at(0, 1_000, Fault::Pause { target: Target::One })
         };
         let known = Arc::new(Mutex::new(fixture.known()?));

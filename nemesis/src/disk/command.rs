@@ -19,7 +19,7 @@ pub use super::volume::Lost;
 use crate::faults::{DiskFault, PowerLoss};
 use crate::files::with_suffix;
 use crate::host::ProcessIdentity;
-use crate::poll::Patience;
+use crate::poll::Timeouts;
 
 /// The implementation of a node's fault-injecting disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -39,10 +39,10 @@ impl DiskKind {
     pub const ALL: [DiskKind; 3] = [DiskKind::Fuse, DiskKind::Journaled, DiskKind::Ext4];
 
     /// Scales the timeouts. ext4 takes longer, because mkfs, mount and umount wait for the machine's own disk.
-    pub(super) fn patience(self, patience: Patience) -> Patience {
+    pub(super) fn timeouts(self, timeouts: Timeouts) -> Timeouts {
         match self {
-            DiskKind::Fuse | DiskKind::Journaled => patience,
-            DiskKind::Ext4 => Patience { settle_ms: patience.settle_ms.saturating_mul(3), ..patience },
+            DiskKind::Fuse | DiskKind::Journaled => timeouts,
+            DiskKind::Ext4 => Timeouts { settle_ms: timeouts.settle_ms.saturating_mul(3), ..timeouts },
         }
     }
 }

@@ -35,7 +35,7 @@ use super::command::{DiskAction, DiskAnswer, DiskCommand, DiskOutcome, Lost, ima
 use super::process::Backend;
 use crate::cpu_limiter::send;
 use crate::faults::PowerLoss;
-use crate::poll::{Patience, wait_until_us};
+use crate::poll::{Timeouts, wait_until_us};
 
 /// Size of the image, which is sparse.
 const IMAGE_BYTES: u64 = 1 << 30;
@@ -50,8 +50,8 @@ const OPTIONS: &str = "loop,nodev,nosuid,noatime,noinit_itable,noauto_da_alloc,c
 const NO_LOG_FLUSH: u32 = 2;
 
 /// Timeouts for the killed daemon to release its files. They are shorter than the injector's.
-const PATIENCE: Patience =
-    Patience { settle_ms: 3_000, poll_ms: 2, undo_attempts: 1, retry_ms: 0, undo_ms: 0 };
+const TIMEOUTS: Timeouts =
+    Timeouts { settle_ms: 3_000, poll_ms: 2, undo_attempts: 1, retry_ms: 0, undo_ms: 0 };
 
 /// Maximum wait for a synchronized power cut.
 const MAX_WAIT: Duration = Duration::from_secs(1);
@@ -149,7 +149,7 @@ impl Ext4 {
     /// Mounts or remounts the file system. Retries while the dying daemon has files open or the loop device is being released.
     fn remount(&mut self) -> io::Result<()> {
         if self.is_mounted {
-            let unmounted = PATIENCE.wait_for(|| match umount2(&self.directory, MntFlags::empty()) {
+            let unmounted = TIMEOUTS.wait_for(|| match umount2(&self.directory, MntFlags::empty()) {
                 Ok(()) => Ok(Some(())),
                 Err(Errno::EBUSY) => Ok(None),
                 Err(errno) => Err(io::Error::from(errno)),
@@ -160,7 +160,7 @@ impl Ext4 {
         }
         let (image, directory) = (self.image.to_string_lossy(), self.directory.to_string_lossy());
         let mut last_error = None;
-        let mounted = PATIENCE.wait_for(|| {
+        let mounted = TIMEOUTS.wait_for(|| {
             last_error = run("mount", &["-t", "ext4", "-o", OPTIONS, "--", &image, &directory]).err();
             Ok::<_, io::Error>(last_error.is_none().then_some(()))
         })?;
@@ -189,7 +189,7 @@ impl Ext4 {
 
 impl Backend for Ext4 {
     /// A command without new actions measures the loss of the last power cut.
-    fn carry_out(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
+    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
         let mut has_new_action = false;
         for (fault_id, act) in &command.acts {
             if !answer.outcomes.contains_key(fault_id) {

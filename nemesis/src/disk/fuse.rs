@@ -57,7 +57,7 @@ impl Fuse {
 }
 
 impl Backend for Fuse {
-    fn carry_out(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
+    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer) {
         let mut changed = BTreeSet::new();
         {
             let mut disk = lock(&self.disk);

@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 pub(super) trait Backend {
     /// Starts the command's new actions, ends those that it no longer has, and records the results in `answer`.
-    fn carry_out(&mut self, command: &DiskCommand, answer: &mut DiskAnswer);
+    fn execute(&mut self, command: &DiskCommand, answer: &mut DiskAnswer);
 
     fn is_gone(&self) -> bool {
         false
@@ -41,7 +41,7 @@ pub fn run_disk(command_file: &Path) -> Result<(), FileError> {
     let mut next = Some(first);
     while let Some(command) = next {
         if command.serial > response.serial {
-            disk.carry_out(&command, &mut response);
+            disk.execute(&command, &mut response);
             response.serial = command.serial;
             answer(command_file, &response)?;
         } else if disk.is_gone() {

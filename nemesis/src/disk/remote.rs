@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::command::{DiskAction, DiskAnswer, DiskCommand, DiskError, DiskKind, errors_file, image_file};
 use crate::files::{answer_file, read, read_json, remove, start_process, with_suffix};
 use crate::host::{Host, HostError, ProcessState};
-use crate::poll::Patience;
+use crate::poll::Timeouts;
 
 /// Unmounts an ext4 disk, copies the image's content into the directory (after journal replay, if the power is off), and removes
 /// the image. Does nothing if there is no image.
@@ -61,15 +61,15 @@ pub fn start_disk(
     program: &[String],
     command_file: &Path,
     (directory, kind): (&Path, DiskKind),
-    patience: Patience,
+    timeouts: Timeouts,
 ) -> Result<(), HostError> {
     let disk = DiskClient { host, command_file: command_file.to_owned() };
     host.run("mkdir", &["-p", "--", &directory.to_string_lossy()])?;
     remove(host, &answer_file(command_file))?;
     disk.write(&DiskCommand { directory: directory.to_owned(), kind, serial: 1, acts: BTreeMap::new() })?;
     start_process(host, program, command_file)?;
-    let patience = kind.patience(patience);
-    let started = patience.wait_for(|| {
+    let timeouts = kind.timeouts(timeouts);
+    let started = timeouts.wait_for(|| {
         if disk.answer()?.is_some_and(|answer| answer.serial == 1) {
             return Ok::<_, HostError>(Some(Ok(())));
         }
@@ -79,7 +79,7 @@ pub fn start_disk(
     let why = match started {
         Some(Ok(())) => return Ok(()),
         Some(Err(error_output)) => error_output,
-        None => format!("the disk process did not start within {} ms", patience.settle_ms),
+        None => format!("the disk process did not start within {} ms", timeouts.settle_ms),
     };
     remove(host, command_file)?;
     // Best-effort cleanup; the mount error is the one to report.
@@ -92,14 +92,14 @@ pub fn stop_disk(
     host: &dyn Host,
     command_file: &Path,
     directory: &Path,
-    patience: Patience,
+    timeouts: Timeouts,
 ) -> Result<(), HostError> {
     let disk = DiskClient { host, command_file: command_file.to_owned() };
-    let patience = disk.command()?.map_or(patience, |command| command.kind.patience(patience));
+    let timeouts = disk.command()?.map_or(timeouts, |command| command.kind.timeouts(timeouts));
     let is_alive = disk.is_alive()?;
     remove(host, command_file)?;
     if is_alive {
-        patience.wait_for(|| Ok::<_, HostError>((!disk.is_alive()?).then_some(())))?;
+        timeouts.wait_for(|| Ok::<_, HostError>((!disk.is_alive()?).then_some(())))?;
     }
     disk.detach(directory)?;
     remove(host, &answer_file(command_file))
@@ -130,22 +130,22 @@ impl DiskClient<'_> {
     /// Updates the actions and waits for the response. Returns `None` if there is no disk or its process has died.
     pub fn change_actions(
         &self,
-        patience: Patience,
+        timeouts: Timeouts,
         change: impl FnOnce(&mut BTreeMap<u64, DiskAction>),
     ) -> Result<Option<DiskAnswer>, HostError> {
         let Some(mut command) = self.command()? else { return Ok(None) };
         change(&mut command.acts);
         command.serial += 1;
         self.write(&command)?;
-        let patience = command.kind.patience(patience);
-        let answer = patience.wait_for(|| {
+        let timeouts = command.kind.timeouts(timeouts);
+        let answer = timeouts.wait_for(|| {
             if let Some(answer) = self.answer()?.filter(|answer| answer.serial == command.serial) {
                 return Ok(Some(Some(answer)));
             }
             Ok::<_, HostError>((!self.is_alive()?).then_some(None))
         })?;
         answer.ok_or_else(|| {
-            let why = format!("no response within {} ms", patience.settle_ms);
+            let why = format!("no response within {} ms", timeouts.settle_ms);
             failed(self.host, "send a command to the disk", why)
         })
     }

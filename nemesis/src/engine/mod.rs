@@ -17,7 +17,7 @@ use crate::faults::injector::StepReport;
 use crate::faults::{Family, Fault, Nodes};
 use crate::host::{DaemonSpec, Host};
 use crate::journal::{Entry, Journal, JournalError, JournalState, RunTag};
-use crate::poll::{Patience, machine_us};
+use crate::poll::{Timeouts, machine_us};
 use crate::protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};
 
 /// Owns the active faults of a run: on all nodes or, in an agent, on one.
@@ -25,7 +25,7 @@ pub struct Engine {
     pub(crate) run_tag: RunTag,
     pub(crate) hosts: BTreeMap<String, Arc<dyn Host>>,
     pub(crate) daemons: BTreeMap<String, DaemonSpec>,
-    pub(crate) patience: Patience,
+    pub(crate) timeouts: Timeouts,
     pub(crate) programs: Programs,
     /// The only node to act on, in an agent. `None` for all nodes.
     pub(crate) only: Option<String>,
@@ -52,7 +52,7 @@ pub struct Programs {
     pub packets: Vec<String>,
     /// Throttles CPU time: [`limit_cpu`](crate::limit_cpu).
     pub cpu: Vec<String>,
-    /// Changes the machine's clock: [`carry_out`](crate::machine_clock::carry_out). It takes arguments instead of a file. If
+    /// Changes the machine's clock: [`execute`](crate::machine_clock::execute). It takes arguments instead of a file. If
     /// empty, clock faults affect only the daemons' clocks.
     pub clock: Vec<String>,
 }
@@ -62,14 +62,14 @@ impl Engine {
     pub fn new(
         run_tag: RunTag,
         hosts: Vec<Arc<dyn Host>>,
-        patience: Patience,
+        timeouts: Timeouts,
         (journal, state): (Journal, JournalState),
     ) -> Engine {
         Engine {
             run_tag,
             hosts: hosts.into_iter().map(|host| (host.name().to_owned(), host)).collect(),
             daemons: state.daemons,
-            patience,
+            timeouts,
             programs: Programs::default(),
             only: None,
             journal: Mutex::new(journal),
@@ -156,12 +156,12 @@ impl Engine {
 
     /// Like [`Engine::undo`], but retries use a shorter timeout, so that they do not delay other faults.
     fn undo_scheduled(&mut self, fault_id: u64) -> Result<FaultReport, Failure> {
-        let patience = self.patience;
+        let timeouts = self.timeouts;
         if self.failed_undos.contains(&fault_id) {
-            self.patience.settle_ms /= 4;
+            self.timeouts.settle_ms /= 4;
         }
         let undone = self.undo(fault_id);
-        self.patience = patience;
+        self.timeouts = timeouts;
         if undone.is_err() {
             self.failed_undos.insert(fault_id);
         }
@@ -226,8 +226,8 @@ impl Engine {
 
     fn undo_all_with_retries(&mut self) -> Result<Vec<FaultReport>, Failure> {
         let mut reports = BTreeMap::new();
-        let patience = self.patience;
-        let is_done = patience.retry_undo(|| {
+        let timeouts = self.timeouts;
+        let is_done = timeouts.retry_undo(|| {
             let ids: Vec<u64> = self.active.keys().copied().collect();
             for fault_id in ids {
                 let report = self.undo(fault_id).unwrap_or_else(|_| self.report(fault_id));
@@ -322,11 +322,11 @@ impl Engine {
 pub fn heal(
     hosts: Vec<Arc<dyn Host>>,
     journal: &Path,
-    patience: Patience,
+    timeouts: Timeouts,
 ) -> Result<Vec<FaultReport>, Failure> {
     let opened = Journal::open_existing(journal).map_err(|error| plain_failure(error.to_string()))?;
     let Some(run) = opened.1.run.clone() else { return Ok(Vec::new()) };
-    Engine::new(run.run_tag, hosts, patience, opened).undo_all()
+    Engine::new(run.run_tag, hosts, timeouts, opened).undo_all()
 }
 
 fn plain_failure(message: String) -> Failure {

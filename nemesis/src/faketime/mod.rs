@@ -62,7 +62,7 @@ pub fn find_libfaketime() -> Result<PathBuf, Vec<PathBuf>> {
 /// The mechanism that controls a daemon's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum ClockMeans {
+pub enum ClockMechanism {
     /// The daemon reads clock commands from this file: `labrys-store --clock-file`.
     File(PathBuf),
     /// The daemon runs under libfaketime, which works for most dynamically linked programs.

@@ -24,7 +24,7 @@ use super::{Fault, not_in};
 use crate::disk::{DiskAction, DiskAnswer, DiskClient, DiskKind, DiskOutcome};
 use crate::evidence::Effect;
 use crate::kinds::{KindSpec, TargetChooser};
-use crate::poll::Patience;
+use crate::poll::Timeouts;
 use crate::sequences;
 use crate::target::Target;
 
@@ -96,15 +96,15 @@ pub(super) const KINDS: &[KindSpec] = &[
         disk(aim.any(rng)?, fault)
     }),
     KindSpec::new("disk-full", "no space is left on a minority's disks", |_, aim| {
-        disk(aim.few(), DiskFault::Full)
+        disk(aim.or_minority(), DiskFault::Full)
     }),
     KindSpec::new(
         "disk-sync-fails",
         "one sync of each disk of a minority fails; later ones succeed",
-        |_, aim| disk(aim.few(), DiskFault::SyncFails),
+        |_, aim| disk(aim.or_minority(), DiskFault::SyncFails),
     ),
     KindSpec::new("disk-errors", "writes or syncs of a minority's disks fail", |rng, aim| {
-        disk(aim.few(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
+        disk(aim.or_minority(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
     }),
     KindSpec::sequence(
         "disk-error-power-cut",
@@ -114,7 +114,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "disk-read-errors",
         "reads of a minority's disks fail, one or all (not in the simulator)",
-        |rng, aim| disk(aim.few(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?),
+        |rng, aim| disk(aim.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?),
     ),
     KindSpec::new(
         "disk-bit-flip",
@@ -144,7 +144,7 @@ fn any_disk(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
         1 => DiskFault::Full,
         _ => DiskFault::SyncFails,
     };
-    disk(aim.few(), fault)
+    disk(aim.or_minority(), fault)
 }
 
 fn disk(target: Target, fault: DiskFault) -> Option<Fault> {
@@ -163,7 +163,7 @@ impl Injector for Disk {
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Fault::Disk { fault, .. } = node.fault.resolved else { return Ok(()) };
         let act = DiskAction::Fault { fault, seed: seed(node) };
-        let answer = remote(node)?.change_actions(node.engine.patience, |acts| {
+        let answer = remote(node)?.change_actions(node.engine.timeouts, |acts| {
             acts.insert(node.fault_id(), act);
         })?;
         Ok(answer.map(drop).ok_or(GONE)?)
@@ -215,14 +215,14 @@ impl Injector for Disk {
 fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> StepResult {
     let disk = remote(node)?;
     let met = disk.met(node.fault_id())?;
-    let patience = Patience { settle_ms: node.engine.patience.settle_ms / 5, ..node.engine.patience };
-    patience.wait_for(|| {
+    let timeouts = Timeouts { settle_ms: node.engine.timeouts.settle_ms / 5, ..node.engine.timeouts };
+    timeouts.wait_for(|| {
         match node.living()? {
             Some(living) if met.contains(&living.0.pid) && !is_suspended(node, living) => {}
             _ => return Ok::<_, StepError>(Some(())),
         }
         // A command without changes makes the disk report its counters.
-        let answer = disk.change_actions(node.engine.patience, |_| {})?;
+        let answer = disk.change_actions(node.engine.timeouts, |_| {})?;
         Ok(answer.is_none_or(|answer| answer.syncs > since.syncs).then_some(()))
     })?;
     Ok(())
@@ -232,7 +232,7 @@ fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> StepResult 
 /// ext4 that is still in use.
 pub(super) fn end_action(node: &Node<'_>) -> Result<Option<DiskAnswer>, StepError> {
     let disk = remote(node)?;
-    let answer = disk.change_actions(node.engine.patience, |acts| {
+    let answer = disk.change_actions(node.engine.timeouts, |acts| {
         acts.remove(&node.fault_id());
     })?;
     if answer.is_none() {

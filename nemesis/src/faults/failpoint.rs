@@ -15,7 +15,7 @@ use super::injector::{Injector, Node, StepError, StepResult};
 use crate::commands::{Failpoint, FailpointCommands, NodeCommandName};
 use crate::evidence::Effect;
 use crate::host::{ProcessIdentity, ProcessState};
-use crate::poll::Patience;
+use crate::poll::Timeouts;
 
 pub(super) struct Failpoints;
 
@@ -140,8 +140,8 @@ const PAUSED: &str = "the daemon is paused and accepts no commands; this will be
 
 /// Returns whether an unresponsive process has exited or does so shortly. A stopped process will not.
 fn is_exiting(node: &Node<'_>, process: ProcessIdentity) -> Result<bool, StepError> {
-    let patience = Patience { settle_ms: node.engine.patience.settle_ms / 5, ..node.engine.patience };
-    let known = patience.wait_for(|| {
+    let timeouts = Timeouts { settle_ms: node.engine.timeouts.settle_ms / 5, ..node.engine.timeouts };
+    let known = timeouts.wait_for(|| {
         Ok::<_, StepError>(match node.host.process_state(process)? {
             ProcessState::Gone => Some(true),
             ProcessState::Stopped => Some(false),

@@ -225,12 +225,12 @@ impl<'a> Node<'a> {
         otherwise: &str,
         is_settled: impl Fn(ProcessState) -> bool,
     ) -> Result<ProcessState, StepError> {
-        let patience = self.engine.patience;
-        let settled = patience.wait_for(|| {
+        let timeouts = self.engine.timeouts;
+        let settled = timeouts.wait_for(|| {
             let state = self.host.process_state(process)?;
             Ok::<_, HostError>(is_settled(state).then_some(state))
         })?;
-        let timed_out = || format!("process {} {otherwise} after {} ms", process.pid, patience.settle_ms);
+        let timed_out = || format!("process {} {otherwise} after {} ms", process.pid, timeouts.settle_ms);
         Ok(settled.ok_or_else(timed_out)?)
     }
 
@@ -273,7 +273,7 @@ impl<'a> Node<'a> {
                  through a service such as dockerd or systemd"
             )
         };
-        Ok(self.engine.patience.wait_for(closed)?.ok_or_else(still_open)?)
+        Ok(self.engine.timeouts.wait_for(closed)?.ok_or_else(still_open)?)
     }
 
     /// Verifies that the node is down.

@@ -27,7 +27,7 @@ use std::ops::RangeInclusive;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub use self::clock::{ClockChange, machine_clock_objection};
+pub use self::clock::{ClockChange, why_unsupported_by_machine_clock};
 pub use self::disk::DiskFault;
 use self::injector::{Injector, Node};
 pub use self::links::try_partition;
@@ -36,7 +36,7 @@ pub use self::network::LinkFault;
 pub use self::partition::{CLIENTS, Cut, Link, PartitionShape, PlannedCut};
 pub use self::power_cut::PowerLoss;
 pub use self::resource::{
-    PressedProcess, ResourceFault, may_end_of_memory, pressed_file, remove_control_groups,
+    MemoryLimitRecord, ResourceFault, may_have_run_out_of_memory, memory_limits_file, remove_control_groups,
 };
 pub use self::restart::RestartData;
 use crate::commands::NodeCommandName;

@@ -279,7 +279,7 @@ pub(super) fn start_packet_process(node: &Node<'_>) -> StepResult {
     let file = command_file(node)?;
     node.host.write_file(&file, &serde_json::to_vec(&command)?)?;
     let log = start_process(node.host, &node.engine.programs.packets, &file)?;
-    let started = node.engine.patience.wait_for(|| Ok::<_, StepError>(has_queue(node)?.then_some(())))?;
+    let started = node.engine.timeouts.wait_for(|| Ok::<_, StepError>(has_queue(node)?.then_some(())))?;
     let timed_out = || format!("the packet process did not start; see {} on the node", log.display());
     Ok(started.ok_or_else(timed_out)?)
 }
@@ -300,7 +300,7 @@ pub(super) fn check_queue(node: &Node<'_>) -> StepResult {
 }
 
 pub(super) fn wait_for_queue_release(node: &Node<'_>) -> StepResult {
-    let gone = node.engine.patience.wait_for(|| Ok::<_, StepError>((!has_queue(node)?).then_some(())))?;
+    let gone = node.engine.timeouts.wait_for(|| Ok::<_, StepError>((!has_queue(node)?).then_some(())))?;
     Ok(gone.ok_or("the packet queue is still bound")?)
 }
 

@@ -134,7 +134,7 @@ impl PartitionShape {
     }
 
     /// Returns whether it cuts links between clients and nodes.
-    pub fn is_of_clients(&self) -> bool {
+    pub fn cuts_client_links(&self) -> bool {
         match self {
             PartitionShape::ClientRequests(_)
             | PartitionShape::ClientReplies(_)

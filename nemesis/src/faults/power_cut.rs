@@ -101,12 +101,12 @@ impl Injector for PowerCut {
             acts.insert(node.fault_id(), act);
         };
         let kind = disk.command()?.map(|command| command.kind).unwrap_or_default();
-        let patience = node.engine.patience;
+        let timeouts = node.engine.timeouts;
         let (killed, answer) = match kind {
             DiskKind::Fuse | DiskKind::Journaled => {
                 let is_killed = living.map_or(Ok(false), |process| node.signal(process, Signal::Kill))?;
                 let killed = living.filter(|_| is_killed);
-                let answer = disk.change_actions(patience, cut)?;
+                let answer = disk.change_actions(timeouts, cut)?;
                 killed.map_or(Ok(()), |process| node.wait_for_exit(process))?;
                 (killed, answer)
             }
@@ -116,9 +116,9 @@ impl Injector for PowerCut {
                     return Err(disk::GONE.into());
                 }
                 living.map_or(Ok(()), |process| node.host.announce_signal(process, Signal::Kill))?;
-                outcome(node, disk.change_actions(patience, cut)?)?;
+                outcome(node, disk.change_actions(timeouts, cut)?)?;
                 living.map_or(Ok(()), |process| node.wait_for_exit(process))?;
-                (living, disk.change_actions(patience, |_| {})?)
+                (living, disk.change_actions(timeouts, |_| {})?)
             }
         };
         let DiskOutcome::PowerLost(lost) = outcome(node, answer)? else {

@@ -1,7 +1,7 @@
 //! Shifts, drifts and restores a machine's real clock.
 //!
 //! This is for dedicated machines (`real-clock = true` in `hosts.toml`), and for systems without a controllable clock of their
-//! own. Changes are made by a command on the machine ([`carry_out`]), so that `labrys heal` can use it too.
+//! own. Changes are made by a command on the machine ([`execute`]), so that `labrys heal` can use it too.
 //!
 //! Before any change, a state file is written to the node's directory. It has the clock's offset from `CLOCK_MONOTONIC_RAW`,
 //! which neither we nor NTP adjust (unlike `CLOCK_MONOTONIC`), the tick length, and the running time services, which are then
@@ -190,7 +190,7 @@ pub fn restore(directory: &Path, machine: &mut dyn Machine) -> io::Result<Option
 }
 
 /// Executes `hold AHEAD_MS DRIFT_PERCENT`, `read` or `restore`, and returns the result as JSON.
-pub fn carry_out(directory: &Path, machine: &mut dyn Machine, words: &[String]) -> io::Result<String> {
+pub fn execute(directory: &Path, machine: &mut dyn Machine, words: &[String]) -> io::Result<String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let unknown = || io::Error::new(ErrorKind::InvalidInput, format!("unknown command {words:?}"));
     let answer = match words[..] {

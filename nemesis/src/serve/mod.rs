@@ -4,7 +4,7 @@
 //! malformed line, on a write error and on a panic, and always undoes and verifies all faults first. Those that cannot be undone
 //! stay in the journal for [`crate::heal`]. When restarted on the same journal, it first undoes its predecessor's faults.
 //!
-//! Call [`outlive_the_terminal`] first: Ctrl-C signals the whole foreground process group, and the nemesis must exit last.
+//! Call [`ignore_terminal_signals`] first: Ctrl-C signals the whole foreground process group, and the nemesis must exit last.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -22,7 +22,7 @@ use crate::engine::{Engine, Programs};
 use crate::host::{DaemonSpec, Host};
 use crate::journal::{Journal, JournalError, RunTag};
 use crate::lines;
-use crate::poll::Patience;
+use crate::poll::Timeouts;
 use crate::protocol::{Failure, Request};
 
 /// Maximum size of a request: about a thousand times the largest partition of a hundred nodes.
@@ -45,7 +45,7 @@ pub struct ServeConfig {
     pub programs: Programs,
     /// Timeouts and retry limits.
     #[serde(default)]
-    pub patience: Patience,
+    pub timeouts: Timeouts,
 }
 
 /// An abnormal exit of the nemesis.
@@ -77,7 +77,7 @@ fn because(cause: &Option<Box<ServeError>>) -> String {
 ///
 /// # Errors
 /// This process is a process group leader.
-pub fn begin_urgent_session() -> nix::Result<()> {
+pub fn start_high_priority_session() -> nix::Result<()> {
     nix::unistd::setsid()?;
     if let Ok(niceness) = open(c"/proc/self/autogroup", OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty()) {
         let _ = nix::unistd::write(niceness, b"-10");
@@ -87,7 +87,7 @@ pub fn begin_urgent_session() -> nix::Result<()> {
 
 /// Detaches from the terminal's session and survives SIGINT, SIGTERM and SIGHUP. The signals are caught rather than ignored,
 /// because daemons would inherit an ignored disposition.
-pub fn outlive_the_terminal() -> std::io::Result<()> {
+pub fn ignore_terminal_signals() -> std::io::Result<()> {
     // Fails only for a process group leader, e.g. when started by a shell.
     let _ = nix::unistd::setsid();
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM, signal_hook::consts::SIGHUP] {
@@ -108,7 +108,7 @@ pub fn serve(
 ) -> Result<(), ServeError> {
     let journal = Journal::open(&config.journal, &config.run_tag, &config.testbed)?;
     let mut engine =
-        Engine::new(config.run_tag, hosts, config.patience, journal).with_programs(config.programs);
+        Engine::new(config.run_tag, hosts, config.timeouts, journal).with_programs(config.programs);
     let looped = catch_unwind(AssertUnwindSafe(|| {
         if let Err(failure) = engine.undo_all() {
             return Err(ServeError::LeftBehind { failure, cause: None });

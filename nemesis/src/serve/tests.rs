@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::*;
 use crate::client::{ClientError, NemesisClient};
-use crate::engine::tests::{IMPATIENT, cut, pause};
+use crate::engine::tests::{SHORT_TIMEOUTS, cut, pause};
 use crate::fake::{FakeHost, as_hosts, daemon_spec, fake_host};
 use crate::host::ProcessState;
 use crate::journal::read_journal;
@@ -18,7 +18,7 @@ fn config(directory: &Path) -> ServeConfig {
         testbed: serde_json::Value::Null,
         daemons: BTreeMap::from([("n1".to_owned(), daemon_spec()), ("n2".to_owned(), daemon_spec())]),
         programs: Programs::default(),
-        patience: IMPATIENT,
+        timeouts: SHORT_TIMEOUTS,
     }
 }
 

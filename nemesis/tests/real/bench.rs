@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use labrys_nemesis::{
-    ClockMeans, DaemonSpec, Effect, FaultReport, Host, NemesisClient, Patience, ProcessIdentity,
+    ClockMechanism, DaemonSpec, Effect, FaultReport, Host, NemesisClient, Timeouts, ProcessIdentity,
     ProcessState, Programs, ServeConfig, Signal, heal, read_journal, serve,
 };
 
@@ -32,8 +32,8 @@ impl Drop for Bench {
             }
         }
         for daemon in self.config.daemons.values() {
-            let Some(ClockMeans::Libfaketime(means)) = &daemon.clock else { continue };
-            for file in means.shared_files() {
+            let Some(ClockMechanism::Libfaketime(libfaketime)) = &daemon.clock else { continue };
+            for file in libfaketime.shared_files() {
                 let _ = std::fs::remove_file(file);
             }
         }
@@ -76,7 +76,7 @@ impl Bench {
 
     /// Heals from a journal, and returns the number of faults undone.
     pub fn heal(&self, journal: &Path) -> usize {
-        heal(as_hosts(std::slice::from_ref(&self.host)), journal, Patience::default()).unwrap().len()
+        heal(as_hosts(std::slice::from_ref(&self.host)), journal, Timeouts::default()).unwrap().len()
     }
 
     pub fn daemon(&self) -> ProcessIdentity {
@@ -96,7 +96,7 @@ pub fn config(directory: &Path, hosts: &[LocalHost]) -> ServeConfig {
         testbed: serde_json::Value::Null,
         daemons: hosts.iter().map(|host| (host.name.clone(), idle_daemon(&host.directory))).collect(),
         programs: Programs { packets: role("packets"), cpu: role("cpu"), clock: Vec::new() },
-        patience: Patience::default(),
+        timeouts: Timeouts::default(),
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use labrys_nemesis::{
-    ClockChange, ClockMeans, DaemonSpec, Effect, Fault, FaultReport, Libfaketime, Nodes, Patience,
+    ClockChange, ClockMechanism, DaemonSpec, Effect, Fault, FaultReport, Libfaketime, Nodes, Timeouts,
     find_libfaketime,
 };
 use labrys_prerequisites::requires;
@@ -41,13 +41,13 @@ fn under_libfaketime(program: &str, args: &[&str]) -> Bench {
     let number = BENCHES.fetch_add(1, Ordering::Relaxed);
     let shared = format!("labrys-test-{}-{number}", std::process::id());
     let mut bench = Bench::running(|place| {
-        let means = Libfaketime { library, file: place.join("faketime"), shared };
-        let clock = Some(ClockMeans::Libfaketime(Box::new(means)));
+        let libfaketime = Libfaketime { library, file: place.join("faketime"), shared };
+        let clock = Some(ClockMechanism::Libfaketime(Box::new(libfaketime)));
         let args = args.iter().map(ToString::to_string).collect();
         DaemonSpec { program: program.into(), args, clock, ..idle_daemon(place) }
     });
     // A small drift takes long to measure on a busy machine.
-    bench.config.patience = Patience { settle_ms: 60_000, ..Patience::default() };
+    bench.config.timeouts = Timeouts { settle_ms: 60_000, ..Timeouts::default() };
     bench
 }
 
@@ -205,7 +205,7 @@ fn a_program_that_has_not_loaded_the_library_is_refused_and_nothing_is_changed()
     let process = bench.daemon();
     let name = || std::fs::read_to_string(Path::new("/proc").join(process.pid.to_string()).join("comm")).ok();
     wait_for("the program to begin", || name().filter(|name| name.trim() == "sleep"));
-    bench.config.patience.settle_ms = 1_000;
+    bench.config.timeouts.settle_ms = 1_000;
     let before = bench.course();
     bench.with_nemesis(|nemesis| {
         let refusal = nemesis.apply(0, clock(ClockChange::Freeze)).unwrap_err().to_string();

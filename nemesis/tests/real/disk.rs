@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use labrys_nemesis::{
-    ClientError, DaemonSpec, DiskFault, DiskKind, Effect, Fault, FaultReport, Host, Lost, Nodes, Patience,
+    ClientError, DaemonSpec, DiskFault, DiskKind, Effect, Fault, FaultReport, Host, Lost, Nodes, Timeouts,
     PowerLoss, ProcessState, RestartData, Signal, start_disk, stop_disk,
 };
 
@@ -76,15 +76,15 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
     let (command_file, mount) = (host.directory.join("disk.json"), host.directory.join("disk"));
     // ext4 waits for the machine's disk, and none of its tests waits for a timeout.
     let (start_ms, settle_ms) = if kind == DiskKind::Ext4 { (30_000, 30_000) } else { (2_000, 400) };
-    let patience = Patience { settle_ms: start_ms, ..Patience::default() };
-    start_disk(&host, &role("disk"), &command_file, (&mount, kind), patience).unwrap();
+    let timeouts = Timeouts { settle_ms: start_ms, ..Timeouts::default() };
+    start_disk(&host, &role("disk"), &command_file, (&mount, kind), timeouts).unwrap();
     for daemon in bench.config.daemons.values_mut() {
         daemon.disk_file = Some(command_file.clone());
         daemon.data_directory = Some(mount.join("data"));
     }
     host.start_daemon(&bench.config.daemons["n1"]).unwrap();
     // An idle daemon neither exits nor syncs after an error, so keep that wait short.
-    bench.config.patience.settle_ms = settle_ms;
+    bench.config.timeouts.settle_ms = settle_ms;
     bench.with_nemesis(|nemesis| body(&mut Stage { host: &host, directory: mount.clone(), nemesis }));
     let daemon = bench.daemon();
     // A test may have killed it.
@@ -92,7 +92,7 @@ pub fn stage(kind: DiskKind, daemon: impl FnOnce(&Path) -> DaemonSpec, body: imp
     wait_for("the daemon to be gone", || {
         (host.process_state(daemon).unwrap() == ProcessState::Gone).then_some(())
     });
-    stop_disk(&host, &command_file, &mount, patience).unwrap();
+    stop_disk(&host, &command_file, &mount, timeouts).unwrap();
     assert!(!mounts().contains("labrys-disk") && !is_mounted(&mount), "{}", mounts());
     let left: Vec<_> =
         std::fs::read_dir(&host.directory).unwrap().map(|entry| entry.unwrap().file_name()).collect();

@@ -12,15 +12,15 @@ use tempfile::TempDir;
 
 use labrys_nemesis::{
     DaemonSpec, Effect, Engine, Fault, FaultReport, Host, HostError, Journal, LimitMechanism, Nodes,
-    Patience, PressedProcess, ProcessIdentity, ProcessState, ResourceFault, Signal, may_end_of_memory,
-    pressed_file,
+    Timeouts, MemoryLimitRecord, ProcessIdentity, ProcessState, ResourceFault, Signal, may_have_run_out_of_memory,
+    memory_limits_file,
 };
 
 use crate::bench::effects;
 use crate::local_host::idle_daemon;
 
-const PATIENCE: Patience =
-    Patience { settle_ms: 50, poll_ms: 1, undo_attempts: 3, retry_ms: 0, undo_ms: 60_000 };
+const TIMEOUTS: Timeouts =
+    Timeouts { settle_ms: 50, poll_ms: 1, undo_attempts: 3, retry_ms: 0, undo_ms: 60_000 };
 
 const DAEMON: ProcessIdentity = ProcessIdentity { pid: 7, start_ticks: 9 };
 
@@ -51,7 +51,7 @@ impl GroupHost {
         let journal =
             Journal::open(&self.directory.path().join("journal.jsonl"), &tag, &serde_json::Value::Null);
         let mut engine =
-            Engine::new(tag, vec![Arc::clone(self) as Arc<dyn Host>], PATIENCE, journal.unwrap());
+            Engine::new(tag, vec![Arc::clone(self) as Arc<dyn Host>], TIMEOUTS, journal.unwrap());
         let daemon = idle_daemon(self.directory.path());
         engine.set_daemons(BTreeMap::from([("n1".to_owned(), daemon)])).unwrap();
         engine
@@ -201,9 +201,9 @@ fn no_cgroup_is_made_where_the_one_above_does_not_limit_memory() {
 
 /// Returns whether the memory log excuses an exit of the daemon at this time.
 fn is_excused(host: &GroupHost, ended_unix_ms: u64) -> bool {
-    let text = std::fs::read_to_string(pressed_file(host.directory.path())).unwrap();
-    let lines: Vec<PressedProcess> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    may_end_of_memory(&lines, host, DAEMON, Some(ended_unix_ms))
+    let text = std::fs::read_to_string(memory_limits_file(host.directory.path())).unwrap();
+    let lines: Vec<MemoryLimitRecord> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    may_have_run_out_of_memory(&lines, host, DAEMON, Some(ended_unix_ms))
 }
 
 fn has_ended_of_memory(report: &FaultReport) -> bool {

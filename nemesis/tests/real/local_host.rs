@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use labrys_nemesis::{
-    ClockMeans, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
+    ClockMechanism, DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal,
 };
 use nix::sys::signal as system;
 use nix::unistd::Pid;
@@ -70,8 +70,8 @@ impl Host for LocalHost {
 
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError> {
         std::fs::create_dir_all(&spec.directory).unwrap();
-        if let Some(ClockMeans::Libfaketime(means)) = &spec.clock {
-            means.prepare(&spec.program).map_err(|error| self.command_error("start", error.to_string()))?;
+        if let Some(ClockMechanism::Libfaketime(libfaketime)) = &spec.clock {
+            libfaketime.prepare(&spec.program).map_err(|error| self.command_error("start", error.to_string()))?;
         }
         let log = OpenOptions::new().create(true).append(true).open(&spec.log_file).unwrap();
         let mut command = Command::new(&spec.program);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 
-use labrys_nemesis::{Effect, Fault, FaultReport, Host, LinkFault, Nodes, Patience, heal};
+use labrys_nemesis::{Effect, Fault, FaultReport, Host, LinkFault, Nodes, Timeouts, heal};
 use labrys_prerequisites::requires;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -328,7 +328,7 @@ fn every_link_fault_is_healed_from_the_journal_alone() {
             let copy = hosts.directory.path().join("copy.jsonl");
             std::fs::copy(hosts.directory.path().join("journal.jsonl"), &copy).unwrap();
             let both = as_hosts(&[hosts.first.clone(), hosts.second.clone()]);
-            let healed = || heal(both.clone(), &copy, Patience::default()).unwrap().len();
+            let healed = || heal(both.clone(), &copy, Timeouts::default()).unwrap().len();
             assert_eq!(healed(), 1);
             assert_no_trace(&hosts.first);
             assert_no_trace(&hosts.second);

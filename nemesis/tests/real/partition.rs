@@ -13,7 +13,7 @@ use crate::namespaces::{TwoHosts, wait_for};
 use crate::network::{on_two_hosts, on_two_hosts_of};
 
 /// Far longer than a packet takes between two namespaces.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `work` on a thread in the host's network namespace. Its sockets stay in that namespace.
 pub fn in_network_of<T: Send>(host: &LocalHost, work: impl FnOnce() -> T + Send) -> T {
@@ -29,7 +29,7 @@ pub fn in_network_of<T: Send>(host: &LocalHost, work: impl FnOnce() -> T + Send)
 
 pub fn udp_socket_on(host: &LocalHost) -> UdpSocket {
     let socket = in_network_of(host, || UdpSocket::bind(SocketAddr::new(host.address, 0)).unwrap());
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket
 }
 
@@ -136,8 +136,8 @@ fn a_host_without_inbound_data_receives_acknowledgements_only_and_can_still_send
             };
             nemesis.apply(0, Fault::Partition(Cut { description, links, content_only: true })).unwrap();
             lose_each_tenth(&hosts.first);
-            first.set_read_timeout(Some(PATIENCE)).unwrap();
-            second.set_write_timeout(Some(PATIENCE)).unwrap();
+            first.set_read_timeout(Some(TIMEOUT)).unwrap();
+            second.set_write_timeout(Some(TIMEOUT)).unwrap();
             first.write_all(b"unheard").unwrap();
             std::thread::scope(|threads| {
                 threads.spawn(|| second.write_all(&vec![7; TRANSFER_BYTES]).unwrap());

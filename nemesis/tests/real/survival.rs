@@ -6,7 +6,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
-use labrys_nemesis::{Fault, NemesisClient, ProcessState, outlive_the_terminal, serve};
+use labrys_nemesis::{Fault, NemesisClient, ProcessState, ignore_terminal_signals, serve};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -40,7 +40,7 @@ fn no_signal_ends_a_nemesis_and_the_end_of_its_input_undoes_everything() {
 pub fn be_the_nemesis(host: &str) {
     let host: LocalHost = serde_json::from_str(host).unwrap();
     let hosts = [host];
-    outlive_the_terminal().unwrap();
+    ignore_terminal_signals().unwrap();
     let socket = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned().unwrap());
     let config = config(hosts[0].directory.parent().unwrap(), &hosts);
     serve(config, as_hosts(&hosts), socket.try_clone().unwrap(), socket).unwrap();

@@ -348,7 +348,7 @@ impl ScriptRunner {
         let ScriptRunner { world, steps, intervals, .. } = self;
         let simulated = check_world(world, ended, budget)?;
         let failures = Failure::all(&simulated.verdict).into_iter();
-        let seen_by: BTreeSet<String> = failures.map(|failure| failure.of).collect();
+        let seen_by: BTreeSet<String> = failures.map(|failure| failure.name).collect();
         Ok(ScenarioRun { steps, intervals, simulated, seen_by: seen_by.into_iter().collect() })
     }
 }

@@ -53,7 +53,7 @@ pub struct Size {
 
 impl Size {
     /// Formats the size for display.
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let count = |number: usize, what: &str| match number {
             1 => format!("1 {what}"),
             _ => format!("{number} {what}s"),
@@ -85,7 +85,7 @@ pub struct Shrunk {
 impl Shrunk {
     /// Returns a campaign file that reproduces the shrunk run.
     pub fn to_toml(&self) -> String {
-        let (before, after) = (self.before.in_words(), self.after.in_words());
+        let (before, after) = (self.before.describe(), self.after.describe());
         self.config.to_campaign(&format!("{}\nShrunk from {before} to {after}.", self.failure))
     }
 }
@@ -98,22 +98,22 @@ pub fn simulate(config: &TestConfig) -> anyhow::Result<Simulated> {
     run(config, Budget::unlimited().with_memory_limit_bytes(CHECKER_BYTES), false)
 }
 
-/// Shrinks `config` using at most `limits.runs` runs, or returns `None` if it does not fail. `of` names the property or checker
+/// Shrinks `config` using at most `limits.runs` runs, or returns `None` if it does not fail. `violates` names the property or checker
 /// to preserve, and defaults to the first one violated. `report` is called on each improvement. Candidates that cannot run are
 /// skipped.
 pub fn shrink(
     config: &TestConfig,
-    of: Option<&str>,
+    violates: Option<&str>,
     limits: Limits,
     report: &mut dyn FnMut(&Size, u64),
 ) -> anyhow::Result<Option<Shrunk>> {
     let simulated = simulate(config)?;
-    let Some(failure) = Failure::first_of(&simulated.verdict, of) else { return Ok(None) };
+    let Some(failure) = Failure::first_of(&simulated.verdict, violates) else { return Ok(None) };
     let before = size_of(config, &simulated);
     let is_defective = !config.defect.is_empty();
     let mut search = Search {
         best: config.clone(),
-        blames_defect: is_defective && !fails_without_defect(config, &failure.of),
+        blames_defect: is_defective && !fails_without_defect(config, &failure.name),
         failure,
         size: before,
         last_ms: last_ms(&simulated),
@@ -124,15 +124,15 @@ pub fn shrink(
     let explicit = explicit(config, &simulated);
     let is_minimal = search.accept(explicit).and_then(|_| search.reduce()).is_ok();
     let Search { best: mut config, failure, size, runs, .. } = search;
-    config.simulation.violates = Some(failure.of.clone());
+    config.simulation.violates = Some(failure.name.clone());
     Ok(Some(Shrunk { config, failure, before, after: size, runs, is_minimal }))
 }
 
 /// Returns whether the correct store fails the same run in the same way.
-fn fails_without_defect(config: &TestConfig, of: &str) -> bool {
+fn fails_without_defect(config: &TestConfig, violates: &str) -> bool {
     let mut correct = config.clone();
     correct.defect.clear();
-    simulate(&correct).is_ok_and(|simulated| Failure::first_of(&simulated.verdict, Some(of)).is_some())
+    simulate(&correct).is_ok_and(|simulated| Failure::first_of(&simulated.verdict, Some(violates)).is_some())
 }
 
 /// Returns `config` with its faults listed as they were injected.
@@ -185,17 +185,17 @@ fn last_ms(simulated: &Simulated) -> u64 {
 }
 
 /// Replays a schedule with successive seeds, starting with its own, since the seed determines the interleaving. Yields the
-/// configuration of each run that fails, and `None` for the others. `of` restricts which failure counts.
+/// configuration of each run that fails, and `None` for the others. `violates` restricts which failure counts.
 pub fn reproductions(
     config: &TestConfig,
-    of: Option<&str>,
+    violates: Option<&str>,
 ) -> impl Iterator<Item = anyhow::Result<Option<TestConfig>>> {
     (0..).map(move |attempt| {
         let mut config = config.clone();
         if attempt > 0 {
             config.seed = small(config.seed.fork("reproduction").fork_index(attempt));
         }
-        Ok(Failure::first_of(&simulate(&config)?.verdict, of).map(|_| config))
+        Ok(Failure::first_of(&simulate(&config)?.verdict, violates).map(|_| config))
     })
 }
 
@@ -233,8 +233,8 @@ impl Search<'_> {
             self.runs += 1;
             // A candidate that cannot run is not a smaller failure.
             let Ok(simulated) = simulate(&candidate) else { return Ok(false) };
-            if let Some(failure) = Failure::first_of(&simulated.verdict, Some(&self.failure.of))
-                && !(self.blames_defect && fails_without_defect(&candidate, &self.failure.of))
+            if let Some(failure) = Failure::first_of(&simulated.verdict, Some(&self.failure.name))
+                && !(self.blames_defect && fails_without_defect(&candidate, &self.failure.name))
             {
                 self.size = size_of(&candidate, &simulated);
                 self.last_ms = last_ms(&simulated);

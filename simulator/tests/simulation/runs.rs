@@ -27,7 +27,7 @@ fn simulate(toml: &str, seed: u64) -> Simulated {
 fn assert_valid(simulated: &Simulated, run: &str) {
     let complaints: Vec<&str> = simulated.verdict.checks.iter().map(|check| check.reason.as_str()).collect();
     let found = (simulated.verdict.validity, &simulated.ended);
-    assert_eq!(found, (Validity::Valid, &Ended::Whole), "{run}: {complaints:#?}");
+    assert_eq!(found, (Validity::Valid, &Ended::Completed), "{run}: {complaints:#?}");
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn black_box_runs_ignore_internal_violations() {
     let seen = simulate(toml, 1);
     assert_eq!((seen.verdict.validity, seen.ended), (Validity::Invalid, Ended::Violated));
     let unseen = simulate(&format!("{toml}\nchecks = \"black-box\""), 1);
-    assert_eq!((unseen.verdict.validity, unseen.ended), (Validity::Valid, Ended::Whole));
+    assert_eq!((unseen.verdict.validity, unseen.ended), (Validity::Valid, Ended::Completed));
     let names: Vec<&str> = unseen.verdict.checks.iter().map(|check| check.checker.as_str()).collect();
     assert!(names.contains(&"linearizable") && names.contains(&"no-crashes"), "{names:?}");
     for inside in ["oracles", "one-leader-per-term", "replicas-agree", "node-invariants"] {

@@ -9,7 +9,7 @@ fn all() -> impl Iterator<Item = Scenario> {
     SCENARIOS.iter().map(|(name, _)| Scenario::named(name).expect(name))
 }
 
-fn in_words(scenario_run: &ScenarioRun) -> String {
+fn describe(scenario_run: &ScenarioRun) -> String {
     let step = |step: &labrys_simulator::scenario::Reported| {
         format!("{:10.3} ms  {}  {}", step.at_ns as f64 / 1e6, step.step, step.happened)
     };
@@ -42,7 +42,7 @@ fn the_correct_store_is_valid_in_every_scenario() {
             (scenario.expected, &Vec::new()),
             "{}:\n{}",
             scenario.name,
-            in_words(&scenario_run)
+            describe(&scenario_run)
         );
     }
 }
@@ -60,7 +60,7 @@ fn every_scenario_exposes_its_defects_as_expected() {
                     "{} with {}: {found:?}\n{}",
                     scenario.name,
                     defect.name,
-                    in_words(&scenario_run)
+                    describe(&scenario_run)
                 ));
             }
             assert_ne!(defect.expected, Validity::Valid);
@@ -84,5 +84,5 @@ fn drift_beyond_the_bound_breaks_lease_reads_in_the_correct_store() {
     // The extra drift shifts the last heartbeat, so n2 or n3 is elected without an `elect` step.
     let slower = text.replace("drift n1 -9%", "drift n1 -40%").replace("elect n2", "advance 500ms");
     let scenario_run = Scenario::parse("slower", &slower).expect("a scenario").run(&[]).expect("played");
-    assert_eq!(scenario_run.seen_by, ["exclusive-lease", "linearizable"], "{}", in_words(&scenario_run));
+    assert_eq!(scenario_run.seen_by, ["exclusive-lease", "linearizable"], "{}", describe(&scenario_run));
 }

@@ -42,7 +42,7 @@ fn every_schedule_shows_its_defect_by_the_named_property_and_is_valid_without_it
         assert!(text.starts_with("# "), "{name} does not say what happens");
         let defective = simulate(&config).expect(name);
         let failures = Failure::all(&defective.verdict);
-        assert!(failures.iter().any(|failure| failure.of == violates), "{name}: {failures:?}");
+        assert!(failures.iter().any(|failure| failure.name == violates), "{name}: {failures:?}");
         let mut correct = config;
         correct.defect.clear();
         let correct = simulate(&correct).expect(name);

@@ -30,12 +30,12 @@ fn a_shrunk_run_fails_in_the_same_way_is_smaller_and_reads_back_as_the_same_run(
     assert!(after.operations < before.operations && after.simulated < before.simulated);
     assert!(shrunk.runs <= 80);
     let here = simulate(&shrunk.config).expect("a run");
-    assert_eq!(Failure::first_of(&here.verdict, Some(&shrunk.failure.of)), Some(shrunk.failure.clone()));
+    assert_eq!(Failure::first_of(&here.verdict, Some(&shrunk.failure.name)), Some(shrunk.failure.clone()));
     let text = shrunk.to_toml();
     let options = TestOptions::parse(&text, Path::new("shrunk.toml")).expect("what was written is read");
     let read = options.resolve(Seed(0)).expect("a configuration");
     assert_eq!(read, shrunk.config, "{text}");
-    assert_eq!(read.simulation.violates, Some(shrunk.failure.of));
+    assert_eq!(read.simulation.violates, Some(shrunk.failure.name));
     assert_eq!(bytes(&simulate(&read).expect("a run")), bytes(&here), "{text}");
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use labrys_nemesis::machine_clock::restore;
 use labrys_nemesis::{
-    Engine, Family, Host, Journal, JournalError, Patience, ProcessIdentity, ProcessState, RunTag, Signal,
+    Engine, Family, Host, Journal, JournalError, Timeouts, ProcessIdentity, ProcessState, RunTag, Signal,
 };
 
 use super::protocol::{AgentSetup, CleanupReport, FromAgent, MAXIMUM_LINE_BYTES, ToAgent, line, read_line};
@@ -176,7 +176,7 @@ pub fn heal(directory: &Path, force: bool) -> Result<CleanupReport> {
         serde_json::from_value(run.testbed).with_context(|| path.display().to_string())?;
     let host = machine::local_host(&setup)?;
     let engine =
-        Engine::new(run.run_tag, machine::hosts(&setup, &host), Patience::default(), (journal, state));
+        Engine::new(run.run_tag, machine::hosts(&setup, &host), Timeouts::default(), (journal, state));
     let healed = clear(&mut engine.acting_only_on(setup.node.clone()), &host, &setup.run_tag);
     report.undone.extend(healed.undone);
     report.ended.extend(healed.ended);

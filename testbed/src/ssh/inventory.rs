@@ -64,7 +64,7 @@ pub struct Inventory {
 }
 
 /// One machine. `user`, `key`, `port` and `sudo` override the inventory's defaults.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Machine {
@@ -257,7 +257,7 @@ fn machines<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Machine>, 
 }
 
 /// The ssh settings of one machine.
-#[allow(missing_docs, reason = "the names say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Login {
     pub name: String,

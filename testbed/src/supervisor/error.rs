@@ -6,7 +6,7 @@ use thiserror::Error;
 /// This machine does not allow the namespaces that a test needs. Exit code 255.
 #[derive(Debug, Error)]
 #[error("cannot create namespaces ({errno}): {why}. {fix}")]
-#[allow(missing_docs, reason = "the message says what they are")]
+#[allow(missing_docs, reason = "the error messages document the variants")]
 pub struct NoNamespaces {
     pub errno: Errno,
     pub why: String,

@@ -107,7 +107,7 @@ impl Comparison {
             Ok(Reply::Written) => Ok(file),
             Ok(Reply::Failed(reason)) => anyhow::bail!("writing the history {row}: {reason}"),
             Ok(other) => anyhow::bail!("writing the history {row}: {other:?}"),
-            Err(ended) => anyhow::bail!("writing the history {row}: {}", ended.in_words()),
+            Err(ended) => anyhow::bail!("writing the history {row}: {}", ended.describe()),
         }
     }
 
@@ -133,7 +133,7 @@ impl Comparison {
             Ok(Reply::Failed(reason)) => Run::without_verdict(reason),
             Ok(other) => Run::without_verdict(format!("{other:?}")),
             Err(jobs::Ended::TooLong(limit)) => Run::without_verdict(format!("> {limit:?}")),
-            Err(ended) => Run::without_verdict(ended.in_words()),
+            Err(ended) => Run::without_verdict(ended.describe()),
         })
     }
 }

@@ -31,7 +31,7 @@ pub(crate) enum Ended {
 }
 
 impl Ended {
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
             Ended::TooLong(limit) => format!("timed out after {limit:?}"),
             Ended::Silent(status) if status.signal() == Some(Signal::SIGABRT as i32) => {

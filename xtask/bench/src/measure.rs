@@ -250,7 +250,7 @@ impl<'a> Session<'a> {
                 Measurement::without_verdict(row, None, format!("not measured: {reason}"))
             }
             Ok(other) => Measurement::without_verdict(row, None, format!("not measured: {other:?}")),
-            Err(ended) => Measurement::without_verdict(row, Some(Validity::Unknown), ended.in_words()),
+            Err(ended) => Measurement::without_verdict(row, Some(Validity::Unknown), ended.describe()),
         };
         self.is_wrong |= measurement.is_wrong();
         Ok(measurement)

@@ -153,7 +153,7 @@ fn measured(runs: &Runs, interrupted: &AtomicBool) -> anyhow::Result<Cost> {
     match jobs::execute(&Job::Simulate(*runs), ROW_TIME_LIMIT, interrupted)? {
         Ok(Reply::Simulated(cost)) => Ok(cost),
         Ok(other) => bail!("not measured: {other:?}"),
-        Err(ended) => bail!("not measured: the process {}", ended.in_words()),
+        Err(ended) => bail!("not measured: the process {}", ended.describe()),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use labrys_history::{Event, EventKind, Process, Value};
-use labrys_nemesis::{Condition, Happening, Schedule, Scheduled, Trigger};
+use labrys_nemesis::{Condition, TriggerEvent, Schedule, Scheduled, Trigger};
 use labrys_testbed::process::lock;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{
@@ -56,7 +56,7 @@ pub struct PlannedFaults {
     held: Vec<(u64, Condition, Scheduled)>,
     signals: Signals,
     tally: Arc<Mutex<Tally>>,
-    unmet: Unmet,
+    skipped_faults: SkippedFaults,
     checks_at_ns: u64,
     ends_ns: u64,
     /// The time of the last planned step, if spacing is preserved.
@@ -101,9 +101,9 @@ struct Tally {
 
 /// The faults that were not injected: their trigger has not fired, or they were skipped.
 #[derive(Clone, Debug, Default)]
-pub struct Unmet(Arc<Mutex<BTreeMap<u64, Scheduled>>>);
+pub struct SkippedFaults(Arc<Mutex<BTreeMap<u64, Scheduled>>>);
 
-impl Unmet {
+impl SkippedFaults {
     /// Returns the faults in ID order.
     pub fn faults(&self) -> Vec<Scheduled> {
         lock(&self.0).values().cloned().collect()
@@ -137,7 +137,7 @@ impl PlannedFaults {
             Some(ArmedFault { fault: fault.clone(), trigger, since: None })
         };
         let waiting: Vec<ArmedFault> = schedule.faults.iter().filter_map(waits).collect();
-        let unmet = waiting.iter().map(|waiting| (waiting.fault.id, waiting.fault.clone())).collect();
+        let skipped_faults = waiting.iter().map(|waiting| (waiting.fault.id, waiting.fault.clone())).collect();
         PlannedFaults {
             steps: steps.into_iter().map(operation).collect(),
             all: schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect(),
@@ -147,7 +147,7 @@ impl PlannedFaults {
             held: Vec::new(),
             signals,
             tally: Arc::default(),
-            unmet: Unmet(Arc::new(Mutex::new(unmet))),
+            skipped_faults: SkippedFaults(Arc::new(Mutex::new(skipped_faults))),
             checks_at_ns: 0,
             ends_ns: ends_ms.saturating_mul(NANOSECONDS_PER_MILLISECOND),
             last_step_ns: None,
@@ -205,7 +205,7 @@ impl PlannedFaults {
             self.due(now_ns).filter(|fault| is_skipped && fault.trigger.is_none()).cloned()
         {
             self.steps.retain(|(_, op)| step_of(&op.value).is_none_or(|(id, _)| id != fault.id));
-            lock(&self.unmet.0).insert(fault.id, fault);
+            lock(&self.skipped_faults.0).insert(fault.id, fault);
         }
     }
 
@@ -217,8 +217,8 @@ impl PlannedFaults {
     }
 
     /// Returns a live view of the faults that have not been injected.
-    pub fn unmet(&self) -> Unmet {
-        self.unmet.clone()
+    pub fn skipped_faults(&self) -> SkippedFaults {
+        self.skipped_faults.clone()
     }
 
     /// Restricts the generator to the nemesis thread, while it still observes the events of all threads.
@@ -259,7 +259,7 @@ impl PlannedFaults {
     }
 
     fn begin(&mut self, now_ns: u64, ArmedFault { fault, trigger, .. }: ArmedFault) {
-        lock(&self.unmet.0).remove(&fault.id);
+        lock(&self.skipped_faults.0).remove(&fault.id);
         self.plan(now_ns, operation(Action::Apply, &fault));
         let ends_ns = now_ns.saturating_add(duration_ns(&fault)).min(self.ends_ns);
         match trigger {
@@ -295,11 +295,11 @@ fn has_fired(waiting: &mut ArmedFault, tally: &Tally, signals: &ClusterSignals) 
     match waiting.trigger {
         Trigger::While(condition) => holds(condition, signals),
         // Compare terms, not nodes: a leader may only have been unreachable for a while.
-        Trigger::After(Happening::NewLeader) => signals.newest_term_led > then.newest_term_led,
-        Trigger::After(Happening::OperationsFailed(many)) => tally.not_ok - before.not_ok >= many,
-        Trigger::After(Happening::OperationsCompleted(many)) => tally.completed - before.completed >= many,
-        Trigger::After(Happening::FaultApplied(fault)) => tally.applied.contains(&fault),
-        Trigger::After(Happening::FaultUndone(fault)) => tally.undone.contains(&fault),
+        Trigger::After(TriggerEvent::NewLeader) => signals.newest_term_led > then.newest_term_led,
+        Trigger::After(TriggerEvent::OperationsFailed(many)) => tally.not_ok - before.not_ok >= many,
+        Trigger::After(TriggerEvent::OperationsCompleted(many)) => tally.completed - before.completed >= many,
+        Trigger::After(TriggerEvent::FaultApplied(fault)) => tally.applied.contains(&fault),
+        Trigger::After(TriggerEvent::FaultUndone(fault)) => tally.undone.contains(&fault),
     }
 }
 

@@ -51,7 +51,7 @@ fn a_late_nemesis_preserves_spacing_only_if_asked() {
             }
             now_ns = at_ns;
         }
-        (steps, generator.unmet().faults().iter().map(|fault| fault.id).collect::<Vec<_>>())
+        (steps, generator.skipped_faults().faults().iter().map(|fault| fault.id).collect::<Vec<_>>())
     };
     let moved = vec![
         (2_000, Action::Apply, 0),
@@ -106,11 +106,11 @@ fn with_outage(
 ) -> (Vec<(u64, String, i64)>, usize) {
     let budget = budget_of(options);
     let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
-    let (unmet, leader) = (planned.unmet(), Arc::new(Mutex::new(LeaderState { seen: None, newest: 0 })));
+    let (skipped_faults, leader) = (planned.skipped_faults(), Arc::new(Mutex::new(LeaderState { seen: None, newest: 0 })));
     let kind = |second| if lost_s.contains(&second) { EventKind::Info } else { EventKind::Ok };
     let changes: Vec<_> =
         (0..30).map(|second| (second * 1_000 + 500, Change::Completed(kind(second)))).collect();
-    run_for(30_000, (planned.within(budget).boxed(), leader, unmet), &changes, |_, _| false)
+    run_for(30_000, (planned.within(budget).boxed(), leader, skipped_faults), &changes, |_, _| false)
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn faults_end_early_and_are_skipped_while_the_outage_budget_is_spent() {
 /// the steps with their times, and the number of faults that were not injected.
 fn run_for(
     ends_ms: u64,
-    (mut generator, leader, unmet): Planned,
+    (mut generator, leader, skipped_faults): Planned,
     changes: &[(u64, Change)],
     fails: impl Fn(u64, i64) -> bool,
 ) -> (Vec<(u64, String, i64)>, usize) {
@@ -193,7 +193,7 @@ fn run_for(
         }
     }
     assert_eq!(generator.peek(&threads.context(ends_ms * NANOSECONDS_PER_MILLISECOND)), Peek::Exhausted);
-    (seen, unmet.faults().len())
+    (seen, skipped_faults.faults().len())
 }
 
 #[derive(Clone, Copy)]
@@ -208,7 +208,7 @@ struct LeaderState {
     newest: u64,
 }
 
-type Planned = (BoxGenerator, Arc<Mutex<LeaderState>>, Unmet);
+type Planned = (BoxGenerator, Arc<Mutex<LeaderState>>, SkippedFaults);
 
 /// Returns a generator for a run that ends at `ends_ms`, initially with a leader in term 1.
 fn planned(faults: Vec<Scheduled>, ends_ms: u64) -> Planned {
@@ -223,18 +223,18 @@ fn planned(faults: Vec<Scheduled>, ends_ms: u64) -> Planned {
         }
     });
     let planned = PlannedFaults::new(&Schedule { faults }, ends_ms, signals);
-    let unmet = planned.unmet();
-    (planned.boxed(), leader, unmet)
+    let skipped_faults = planned.skipped_faults();
+    (planned.boxed(), leader, skipped_faults)
 }
 
 /// Runs one timed and one triggered fault, and returns the steps of the latter.
 fn steps(trigger: Trigger, changes: &[(u64, Change)]) -> (Vec<(u64, String)>, usize) {
     let faults = vec![kill(1, 50, 20, None), kill(2, 30, 100, Some(trigger))];
-    let (seen, unmet) = run_for(300, planned(faults, 250), changes, |_, _| false);
+    let (seen, skipped_faults) = run_for(300, planned(faults, 250), changes, |_, _| false);
     let first: Vec<u64> = seen.iter().filter(|step| step.2 == 1).map(|step| step.0).collect();
     assert_eq!(first, [50, 70], "the other fault keeps its times");
     let of_second = seen.into_iter().filter(|step| step.2 == 2);
-    (of_second.map(|(at_ms, action, _)| (at_ms, action)).collect(), unmet)
+    (of_second.map(|(at_ms, action, _)| (at_ms, action)).collect(), skipped_faults)
 }
 
 fn applied_and_undone(from_ms: u64, to_ms: u64) -> (Vec<(u64, String)>, usize) {
@@ -244,7 +244,7 @@ fn applied_and_undone(from_ms: u64, to_ms: u64) -> (Vec<(u64, String)>, usize) {
 #[test]
 fn a_triggered_fault_starts_at_the_next_poll() {
     use Change::{Completed, Leader};
-    let after_leader = Trigger::After(Happening::NewLeader);
+    let after_leader = Trigger::After(TriggerEvent::NewLeader);
     // Events before the trigger is armed do not count.
     assert_eq!(
         steps(after_leader, &[(10, Leader(Some(2))), (83, Leader(Some(3)))]),
@@ -253,7 +253,7 @@ fn a_triggered_fault_starts_at_the_next_poll() {
     // Nor does a leader that was only unreachable for a while.
     let hidden = [(10, Leader(None)), (40, Leader(Some(1))), (60, Leader(None)), (70, Leader(Some(1)))];
     assert_eq!(steps(after_leader, &hidden), (vec![], 1));
-    let failed = Trigger::After(Happening::OperationsFailed(2));
+    let failed = Trigger::After(TriggerEvent::OperationsFailed(2));
     let ends = [
         (10, Completed(EventKind::Fail)),
         (41, Completed(EventKind::Fail)),
@@ -261,9 +261,9 @@ fn a_triggered_fault_starts_at_the_next_poll() {
         (111, Completed(EventKind::Info)),
     ];
     assert_eq!(steps(failed, &ends), applied_and_undone(120, 220));
-    assert_eq!(steps(Trigger::After(Happening::OperationsCompleted(2)), &ends), applied_and_undone(50, 150));
-    assert_eq!(steps(Trigger::After(Happening::FaultUndone(1)), &[]), applied_and_undone(80, 180));
-    assert_eq!(steps(Trigger::After(Happening::FaultApplied(1)), &[]), applied_and_undone(60, 160));
+    assert_eq!(steps(Trigger::After(TriggerEvent::OperationsCompleted(2)), &ends), applied_and_undone(50, 150));
+    assert_eq!(steps(Trigger::After(TriggerEvent::FaultUndone(1)), &[]), applied_and_undone(80, 180));
+    assert_eq!(steps(Trigger::After(TriggerEvent::FaultApplied(1)), &[]), applied_and_undone(60, 160));
 }
 
 #[test]
@@ -280,14 +280,14 @@ fn a_triggered_fault_is_bounded_by_the_end_of_the_run() {
     let leader_goes = |at_ms| [(at_ms, Change::Leader(None))];
     assert_eq!(steps(no_leader, &leader_goes(150)), applied_and_undone(150, 250));
     assert_eq!(steps(no_leader, &leader_goes(151)), (vec![], 1));
-    for trigger in [Trigger::After(Happening::OperationsCompleted(1)), no_leader] {
+    for trigger in [Trigger::After(TriggerEvent::OperationsCompleted(1)), no_leader] {
         for (came_at_ms, expected) in [(1_499, 2), (1_501, 0)] {
             let planned = planned(vec![kill(1, 0, 60_000, Some(trigger))], 2_500);
             let changes =
                 [(came_at_ms, Change::Leader(None)), (came_at_ms, Change::Completed(EventKind::Ok))];
-            let (seen, unmet) = run_for(3_000, planned, &changes, |_, _| false);
+            let (seen, skipped_faults) = run_for(3_000, planned, &changes, |_, _| false);
             let last = seen.last().map(|step| step.0);
-            assert_eq!((seen.len(), unmet), (expected, 1 - expected / 2), "{trigger}");
+            assert_eq!((seen.len(), skipped_faults), (expected, 1 - expected / 2), "{trigger}");
             assert_eq!(last, (expected > 0).then_some(2_500), "{trigger}: it ends with the run");
         }
     }
@@ -318,9 +318,9 @@ fn a_failed_undo_is_retried_with_backoff() {
 
 #[test]
 fn a_fault_whose_event_does_not_occur_is_reported_as_not_injected() {
-    let trigger = Trigger::After(Happening::NewLeader);
+    let trigger = Trigger::After(TriggerEvent::NewLeader);
     assert_eq!(steps(trigger, &[]), (vec![], 1));
-    let (.., unmet) = planned(vec![kill(2, 30, 100, Some(trigger))], 250);
-    let text = Unmet::describe(&unmet.faults()[0]).to_string();
+    let (.., skipped_faults) = planned(vec![kill(2, 30, 100, Some(trigger))], 250);
+    let text = SkippedFaults::describe(&skipped_faults.faults()[0]).to_string();
     assert!(text.contains("after new leader elected") && text.contains("kill"), "{text}");
 }

@@ -19,7 +19,7 @@ use labrys_workloads::ClientFactory;
 use super::fresh_keys::FreshKeys;
 use super::node::{all_options, daemon_spec, data_directory, extra_arguments, variables_of};
 use super::watcher::Watcher;
-use super::{Endpoints, Needs, NodeProcess, Observation, Processes, System, Variables};
+use super::{Endpoints, ClusterSettings, NodeProcess, Observation, Processes, System, Variables};
 use clients::clients_of;
 use commands::{CommandLine, run_all};
 
@@ -47,31 +47,31 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates a cluster on `hosts`, each given with its node's directory. Starts nothing.
-    pub fn new(system: &System, hosts: Vec<(Arc<dyn Host>, PathBuf)>, needs: &Needs) -> Result<Cluster> {
+    pub fn new(system: &System, hosts: Vec<(Arc<dyn Host>, PathBuf)>, settings: &ClusterSettings) -> Result<Cluster> {
         let description = &system.description;
         let refused = |detail: String| anyhow!("{}: {detail}", system.name);
-        let options = all_options(description, &needs.options).map_err(refused)?;
-        let variables = variables_of(system, &hosts, needs, &options);
+        let options = all_options(description, &settings.options).map_err(refused)?;
+        let variables = variables_of(system, &hosts, settings, &options);
         let addresses: Vec<String> = hosts
             .iter()
             .enumerate()
             .map(|(node, (host, _))| {
-                SocketAddr::new(host.address(), needs.port(node, description)).to_string()
+                SocketAddr::new(host.address(), settings.port(node, description)).to_string()
             })
             .collect();
-        let extra = |variables: &Variables| extra_arguments(description, needs, &options, variables);
+        let extra = |variables: &Variables| extra_arguments(description, settings, &options, variables);
         let place = |((host, directory), variables): ((Arc<dyn Host>, PathBuf), &Variables)| {
             let spec =
-                daemon_spec(system, needs, &directory, variables, &extra(variables)).map_err(refused)?;
-            let data_directory = data_directory(&directory, needs);
+                daemon_spec(system, settings, &directory, variables, &extra(variables)).map_err(refused)?;
+            let data_directory = data_directory(&directory, settings);
             Ok(NodeProcess { host, data_directory, directory, spec })
         };
         let places: Result<Vec<NodeProcess>> = hosts.into_iter().zip(&variables).map(place).collect();
-        let seed = needs.running.as_ref().map_or(needs.seed, |running| running.seed);
-        let consistency = needs.consistency.clone();
+        let seed = settings.running.as_ref().map_or(settings.seed, |running| running.seed);
+        let consistency = settings.consistency.clone();
         let endpoints = Endpoints { addresses: addresses.clone(), options, consistency, variables, seed };
-        let clients = clients_of(system, &endpoints, &needs.clients_log)?;
-        let clients = match &needs.running {
+        let clients = clients_of(system, &endpoints, &settings.clients_log)?;
+        let clients = match &settings.running {
             Some(running) => FreshKeys::over(clients, running.seed),
             None => clients,
         };
@@ -79,12 +79,12 @@ impl Cluster {
             processes: Arc::new(Processes { nodes: places?, exits: description.exits.clone() }),
             system: system.clone(),
             endpoints,
-            clients_log: needs.clients_log.clone(),
+            clients_log: settings.clients_log.clone(),
             addresses,
             clients,
-            is_attached: needs.running.is_some(),
-            observer_address: needs.observer_address,
-            observes_clocks: needs.clock.is_some(),
+            is_attached: settings.running.is_some(),
+            observer_address: settings.observer_address,
+            observes_clocks: settings.clock.is_some(),
             watcher: Mutex::default(),
             reported: Mutex::default(),
         })

@@ -113,7 +113,7 @@ fn with_machine_clock(bench: Bench) -> Bench {
     let mut engine = bench.engine;
     engine.programs.clock = vec!["move-clock".to_owned(), "here".to_owned()];
     // Verification needs several readings; the fake clock advances with each.
-    engine.patience.settle_ms = 5_000;
+    engine.timeouts.settle_ms = 5_000;
     Bench { engine, ..bench }
 }
 

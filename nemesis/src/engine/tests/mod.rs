@@ -17,8 +17,8 @@ use crate::faults::{ClockChange, Cut, Link, LinkFault};
 use crate::host::{ProcessState, Signal};
 use crate::journal::read_journal;
 
-pub(crate) const IMPATIENT: Patience =
-    Patience { settle_ms: 0, poll_ms: 0, undo_attempts: 3, retry_ms: 0, undo_ms: 60_000 };
+pub(crate) const SHORT_TIMEOUTS: Timeouts =
+    Timeouts { settle_ms: 0, poll_ms: 0, undo_attempts: 3, retry_ms: 0, undo_ms: 60_000 };
 
 pub(crate) struct Bench {
     hosts: Vec<Arc<FakeHost>>,
@@ -38,7 +38,7 @@ pub(crate) fn bench(nodes: u8) -> Bench {
 fn engine_on(hosts: &[Arc<FakeHost>], path: &std::path::Path) -> Engine {
     let tag: RunTag = "test".parse().unwrap();
     let journal = Journal::open(path, &tag, &serde_json::json!({"kind": "fake"})).unwrap();
-    let mut engine = Engine::new(tag, as_hosts(hosts), IMPATIENT, journal);
+    let mut engine = Engine::new(tag, as_hosts(hosts), SHORT_TIMEOUTS, journal);
     engine.set_daemons(hosts.iter().map(|host| (host.name().to_owned(), daemon_spec())).collect()).unwrap();
     engine
 }
@@ -87,7 +87,7 @@ impl Bench {
     fn healed(self) -> Bench {
         let Bench { hosts, engine, journal, _directory } = self;
         drop(engine);
-        heal(as_hosts(&hosts), &journal, IMPATIENT).unwrap();
+        heal(as_hosts(&hosts), &journal, SHORT_TIMEOUTS).unwrap();
         let engine = engine_on(&hosts, &journal);
         Bench { hosts, engine, journal, _directory }
     }
@@ -147,7 +147,7 @@ pub(crate) fn effects(report: &FaultReport, node: &str) -> Vec<Effect> {
 #[test]
 fn a_failed_undo_is_repeated_with_a_shorter_limit_while_others_are_undone() {
     let mut bench = bench(2);
-    bench.engine.patience.settle_ms = 8;
+    bench.engine.timeouts.settle_ms = 8;
     bench.apply(0, pause(&[1]));
     bench.apply(1, pause(&[2]));
     bench.host(1).state().ignored_signals.push(Signal::Continue);
@@ -374,7 +374,7 @@ fn the_journal_alone_is_enough_to_heal_and_healing_twice_changes_nothing() {
     bench.apply(1, pause(&[1, 3]));
     bench.apply(2, kill(&[2]));
     bench.apply(3, clock_fault(&[1, 3], ClockChange::DriftPercent(-90)));
-    let refused = heal(as_hosts(&bench.hosts), &bench.journal, IMPATIENT).unwrap_err();
+    let refused = heal(as_hosts(&bench.hosts), &bench.journal, SHORT_TIMEOUTS).unwrap_err();
     assert!(refused.to_string().contains("in use by another process"), "{refused}");
     let bench = bench.healed();
     bench.assert_clean();

@@ -26,7 +26,7 @@ const SAMPLE_SCRIPT: &str =
 
 pub(super) struct Clock<'a> {
     pub node: &'a Node<'a>,
-    pub means: &'a Libfaketime,
+    pub libfaketime: &'a Libfaketime,
 }
 
 /// A reading of the fake clock between two readings of the machine's.
@@ -39,11 +39,11 @@ struct Sample {
 
 impl DaemonClock for Clock<'_> {
     fn is_read(&self) -> Result<bool, StepError> {
-        let library = self.means.library.to_string_lossy();
-        let variable = format!("FAKETIME_TIMESTAMP_FILE={}", self.means.file.display());
+        let library = self.libfaketime.library.to_string_lossy();
+        let variable = format!("FAKETIME_TIMESTAMP_FILE={}", self.libfaketime.file.display());
         let mut last = None;
         // A process that has just started has not loaded its libraries yet.
-        let seen = self.node.engine.patience.wait_for(|| {
+        let seen = self.node.engine.timeouts.wait_for(|| {
             let Some((process, state)) = self.node.living()? else { return Ok(Some(false)) };
             last = Some(process.pid);
             let has = |what: &str, wanted: &str, separators: &[u8]| {
@@ -77,7 +77,7 @@ impl DaemonClock for Clock<'_> {
                 next.jumps.remove(&self.node.fault_id());
             }
         }
-        Ok(self.node.host.write_file(&self.means.file, next.text().as_bytes())?)
+        Ok(self.node.host.write_file(&self.libfaketime.file, next.text().as_bytes())?)
     }
 
     fn check(&self, _: u64) -> StepResult {
@@ -109,7 +109,7 @@ impl DaemonClock for Clock<'_> {
         }
         let off_permille = i64::try_from(rate_permille.abs_diff(NORMAL_PERMILLE)).unwrap_or(i64::MAX);
         let mut samples = vec![self.sample(&course)?];
-        let watched = self.node.engine.patience.wait_for(|| {
+        let watched = self.node.engine.timeouts.wait_for(|| {
             let later = self.sample(&course)?;
             let shows_drift = |first: &&Sample| {
                 let passed_ns = later.before_ns - first.after_ns;
@@ -135,14 +135,14 @@ impl DaemonClock for Clock<'_> {
 impl Clock<'_> {
     /// Reads the current course. Without a file, the clock is unmodified.
     fn course(&self) -> Result<Course, StepError> {
-        let file = &self.means.file;
+        let file = &self.libfaketime.file;
         let Some(content) = files::read(self.node.host, file)? else { return Ok(Course::right(0)) };
         let malformed = || format!("{} is malformed. Remove it to reset the clock", file.display());
         Ok(Course::read(&String::from_utf8_lossy(&content)).ok_or_else(malformed)?)
     }
 
     fn sample(&self, course: &Course) -> Result<Sample, StepError> {
-        let pairs = self.means.environment().into_iter().map(|(name, value)| format!("{name}={value}"));
+        let pairs = self.libfaketime.environment().into_iter().map(|(name, value)| format!("{name}={value}"));
         let pairs: Vec<String> = pairs.collect();
         let arguments = ["-c", SAMPLE_SCRIPT, "sh"].into_iter().chain(pairs.iter().map(String::as_str));
         let output = self.node.host.run("sh", &arguments.collect::<Vec<_>>())?;

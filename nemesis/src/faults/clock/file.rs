@@ -90,7 +90,7 @@ impl DaemonClock for Clock<'_> {
 
     fn watch(&self, rate_permille: u64) -> Result<Option<Measurement>, StepError> {
         let Some(mut first) = self.answer()? else { return Ok(None) };
-        let watched = self.node.engine.patience.wait_for(|| {
+        let watched = self.node.engine.timeouts.wait_for(|| {
             let command = self.command()?;
             self.send(command.rate_permille, command.jumps_ms)?;
             let Some(later) = self.answer()? else { return Ok(Some(None)) };
@@ -133,7 +133,7 @@ impl Clock<'_> {
     fn answer(&self) -> Result<Option<Reading>, StepError> {
         let (serial, file) = (self.command()?.serial, with_suffix(self.file, ".reading"));
         // `Some(None)`: the daemon is not running.
-        let waited = self.node.engine.patience.wait_for(|| {
+        let waited = self.node.engine.timeouts.wait_for(|| {
             let reading: Option<Reading> = read_json(self.node.host, &file)?;
             if let Some(reading) = reading.filter(|reading| reading.serial == serial) {
                 return Ok(Some(Some(reading)));
@@ -141,7 +141,7 @@ impl Clock<'_> {
             let runs = matches!(self.node.living()?, Some((_, ProcessState::Running)));
             Ok::<_, StepError>((!runs).then_some(None))
         })?;
-        let waited_ms = self.node.engine.patience.settle_ms;
+        let waited_ms = self.node.engine.timeouts.settle_ms;
         Ok(waited.ok_or_else(|| format!("the daemon did not report its clock within {waited_ms} ms"))?)
     }
 }

@@ -23,7 +23,7 @@ const READING_PRECISION_NS: i64 = 50_000;
 const JUMP_PRECISION_NS: i64 = 1_000_000;
 
 /// Returns why a fault cannot be applied to machine clocks; `None` if it can, or if it is not a clock fault.
-pub fn machine_clock_objection(fault: &Fault) -> Option<String> {
+pub fn why_unsupported_by_machine_clock(fault: &Fault) -> Option<String> {
     match fault {
         Fault::Clock { change, .. } => objection(*change),
         _ => None,
@@ -122,7 +122,7 @@ fn command(node: &Node<'_>, this: Option<ClockChange>) -> ClockCommand {
 /// Verifies the drift, and returns the two readings.
 fn watch(node: &Node<'_>, drift_percent: i32) -> Result<(ClockStatus, ClockStatus), StepError> {
     let first: ClockStatus = run_clock_program(node, &["read"])?;
-    let watched = node.engine.patience.wait_for(|| {
+    let watched = node.engine.timeouts.wait_for(|| {
         let later: ClockStatus = run_clock_program(node, &["read"])?;
         let is_enough = later.reading.raw_ns - first.reading.raw_ns >= MEASUREMENT_NS;
         Ok::<_, StepError>(is_enough.then_some(later))

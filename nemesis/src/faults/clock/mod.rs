@@ -22,12 +22,12 @@ use serde::{Deserialize, Serialize};
 use super::injector::{Injector, Node, StepError, StepResult};
 use super::{Fault, Nodes, not_in};
 use crate::evidence::Effect;
-use crate::faketime::ClockMeans;
+use crate::faketime::ClockMechanism;
 use crate::kinds::{KindSpec, TargetChooser};
 use crate::sequences::{partitioned_slow_clock, strobe};
 use crate::target::Target;
 
-pub use self::machine::machine_clock_objection;
+pub use self::machine::why_unsupported_by_machine_clock;
 
 /// A change to a node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -154,8 +154,8 @@ const NORMAL_PERMILLE: u64 = 1000;
 
 fn clock_of<'a>(node: &'a Node<'_>) -> Result<Box<dyn DaemonClock + 'a>, StepError> {
     match &node.daemon()?.clock {
-        Some(ClockMeans::File(file)) => Ok(Box::new(file::Clock { node, file })),
-        Some(ClockMeans::Libfaketime(means)) => Ok(Box::new(faketime::Clock { node, means })),
+        Some(ClockMechanism::File(file)) => Ok(Box::new(file::Clock { node, file })),
+        Some(ClockMechanism::Libfaketime(libfaketime)) => Ok(Box::new(faketime::Clock { node, libfaketime })),
         None => Err("the daemon was not started with a controllable clock".into()),
     }
 }

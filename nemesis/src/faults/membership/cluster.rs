@@ -16,14 +16,14 @@ use crate::faults::resource::is_suspended;
 use crate::faults::restart::empty;
 use crate::host::DaemonSpec;
 use crate::journal::Entry;
-use crate::poll::{Patience, machine_us};
+use crate::poll::{Timeouts, machine_us};
 use crate::protocol::ActiveFault;
 
 pub(super) struct Cluster<'a> {
     /// The coordinating node.
     node: &'a Node<'a>,
     nodes: BTreeMap<&'a str, &'a MembershipCommands>,
-    patience: Patience,
+    timeouts: Timeouts,
     /// The member lists that leaders have reported, oldest first.
     reported: RefCell<Vec<Members>>,
     /// Member ids of the processes that this object has started, by node.
@@ -56,12 +56,12 @@ impl<'a> Cluster<'a> {
         // Waiting here delays the end of other faults, which may be what blocks the change.
         let mut others = node.engine.active_besides(node.fault_id());
         let has_other_faults = others.any(|other| other.resolved.family() != Family::Membership);
-        let settle_ms = node.engine.patience.settle_ms / if has_other_faults { 10 } else { 2 };
-        let patience = Patience { settle_ms, poll_ms: POLL_INTERVAL_MS, ..node.engine.patience };
+        let settle_ms = node.engine.timeouts.settle_ms / if has_other_faults { 10 } else { 2 };
+        let timeouts = Timeouts { settle_ms, poll_ms: POLL_INTERVAL_MS, ..node.engine.timeouts };
         Cluster {
             node,
             nodes: nodes.collect(),
-            patience,
+            timeouts,
             reported: RefCell::default(),
             started: RefCell::default(),
         }
@@ -78,7 +78,7 @@ impl<'a> Cluster<'a> {
     /// Describes the missing change after a timeout.
     pub fn settle(&self, wanted: &BTreeMap<String, Role>, mut manner: ChangeMode) -> StepResult {
         // The short timeout is renewed as long as steps succeed.
-        let ends_us = machine_us() + self.node.engine.patience.settle_ms / 2 * 1_000;
+        let ends_us = machine_us() + self.node.engine.timeouts.settle_ms / 2 * 1_000;
         loop {
             let mut has_progressed = false;
             let settled = self.take_steps(wanted, &mut manner, &mut has_progressed);
@@ -95,7 +95,7 @@ impl<'a> Cluster<'a> {
         has_progressed: &mut bool,
     ) -> StepResult {
         let mut missing = String::new();
-        let settled = self.patience.wait_for(|| {
+        let settled = self.timeouts.wait_for(|| {
             let lists = self.lists();
             let leaders = self.leaders(&lists);
             let Some((leader, members)) = leaders.first() else {
@@ -161,7 +161,7 @@ impl<'a> Cluster<'a> {
             let leaders = self.leaders(&self.lists()).into_iter().map(|(leader, _)| leader).collect();
             Ok::<_, StepError>(steps::new_among(&mut leading, leaders))
         };
-        match (self.patience.wait_for(seen_leader)?, transferred) {
+        match (self.timeouts.wait_for(seen_leader)?, transferred) {
             (Some(to), _) => Ok(Effect::LeadershipMoved { from, to }),
             (None, Err(problem)) => pending(&problem.to_string()),
             (None, Ok(_)) => pending("no other node became leader"),
@@ -326,7 +326,7 @@ mod tests {
             let engine = Engine::new(
                 tag,
                 as_hosts(std::slice::from_ref(&host)),
-                Patience::default(),
+                Timeouts::default(),
                 (journal, state),
             );
             let line = CommandLine(["count", "look"].map(str::to_owned).to_vec());

@@ -15,7 +15,7 @@ use crate::evidence::{Limit, LimitMechanism};
 use crate::faults::injector::{Node, StepError, StepResult};
 use crate::host::{Host, ProcessIdentity};
 use crate::journal::JournalState;
-use crate::poll::Patience;
+use crate::poll::Timeouts;
 
 /// Plans a new cgroup for a process; `None` if none can be created.
 pub(super) fn find(node: &Node<'_>, process: ProcessIdentity) -> Result<Option<Limit>, StepError> {
@@ -93,7 +93,7 @@ pub(super) fn number_after(text: &str, name: &str) -> Option<u64> {
 pub(super) fn remove(node: &Node<'_>, limit: &Limit) -> StepResult {
     let back_to = limit.back_to.as_deref().unwrap_or_else(|| parent(&limit.place));
     let mut last_error = String::new();
-    let removed = node.engine.patience.wait_for(|| {
+    let removed = node.engine.timeouts.wait_for(|| {
         // An exiting process stays in its cgroup for a moment.
         let run = node.host.run("sh", &["-c", REMOVE, "sh", &limit.place, back_to]);
         last_error = run.as_ref().err().map(ToString::to_string).unwrap_or_default();
@@ -122,11 +122,11 @@ pub fn remove_control_groups(state: &JournalState, within: Duration) -> std::io:
         group.is_absolute() && name.is_some_and(|name| name.starts_with(&ours))
     };
     let settle_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
-    let patience = Patience { settle_ms, ..Patience::default() };
+    let timeouts = Timeouts { settle_ms, ..Timeouts::default() };
     let mut removed = Vec::new();
     for group in groups.filter(is_ours) {
         let mut last_error = String::new();
-        let gone = patience.wait_for(|| match std::fs::remove_dir(&group) {
+        let gone = timeouts.wait_for(|| match std::fs::remove_dir(&group) {
             Ok(()) => {
                 removed.push(group.clone());
                 Ok(Some(()))

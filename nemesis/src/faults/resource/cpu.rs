@@ -172,7 +172,7 @@ impl<'a> CpuLimiter<'a> {
             }
             start_process(host, &self.node.engine.programs.cpu, &self.file)?;
         }
-        let acknowledged = self.node.engine.patience.wait_for(|| {
+        let acknowledged = self.node.engine.timeouts.wait_for(|| {
             let answer = self.answer()?;
             Ok::<_, StepError>(answer.filter(|answer| answer.serial == serial).map(|_| ()))
         })?;
@@ -182,8 +182,8 @@ impl<'a> CpuLimiter<'a> {
     /// Removes the command file and waits until the limiter has exited.
     fn end(&self) -> StepResult {
         remove(self.node.host, &self.file)?;
-        let patience = self.node.engine.patience;
-        let ended = patience.wait_for(|| Ok::<_, StepError>(self.living()?.is_none().then_some(())))?;
+        let timeouts = self.node.engine.timeouts;
+        let ended = timeouts.wait_for(|| Ok::<_, StepError>(self.living()?.is_none().then_some(())))?;
         ended.ok_or("the CPU limiter did not exit")?;
         Ok(remove_answer(self.node.host, &self.file)?)
     }

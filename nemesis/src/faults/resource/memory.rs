@@ -6,13 +6,13 @@
 //! and most programs abort. The evidence records the mechanism.
 //!
 //! A daemon that dies under the limit is restarted when the fault ends. To distinguish such an exit from a crash or an external
-//! kill, the limited process is logged in advance, and so is the end of the limit ([`super::pressed`]). If the cgroup counts OOM
+//! kill, the limited process is logged in advance, and so is the end of the limit ([`super::limit_log`]). If the cgroup counts OOM
 //! kills, an exit is an effect only after one.
 //!
 //! When faults overlap, the lowest limit applies until the last of them ends.
 
 use super::rlimit::Resource;
-use super::{ResourceFault, cat, cgroup, fault_of, others_with, plan, planned, pressed};
+use super::{ResourceFault, cat, cgroup, fault_of, others_with, plan, planned, limit_log};
 use crate::evidence::{Effect, Limit, LimitMechanism};
 use crate::faults::injector::{Injector, Node, StepError, StepResult};
 use crate::files::exists;
@@ -37,7 +37,7 @@ impl Injector for Memory {
 
     fn apply(&self, node: &Node<'_>) -> StepResult {
         let Some(limit) = planned(node) else { return Ok(()) };
-        pressed::note(node, limit, None)?;
+        limit_log::note(node, limit, None)?;
         node.unless_gone(limit.process, lower(node, limit)).map(drop)
     }
 
@@ -59,19 +59,19 @@ impl Injector for Memory {
         let Some(limit) = planned(node) else { return Ok(()) };
         let process = limit.process;
         record_refusals(node, limit);
-        if node.has_exited(process)? && pressed::was_killed(node.host, limit) {
+        if node.has_exited(process)? && limit_log::was_killed(node.host, limit) {
             node.record_once(Effect::MemoryEnded { process });
         }
         if is_held_by_another(node, limit) {
             node.record(Effect::StillHeld);
         } else {
-            let was_refused = pressed::was_refused(node.host, limit);
+            let was_refused = limit_log::was_refused(node.host, limit);
             let released = match limit.by {
                 LimitMechanism::Rlimit => DATA.restore(node, limit),
                 _ => cgroup::remove(node, limit),
             };
             node.unless_gone(process, released)?;
-            pressed::note_end(node, limit, !node.is_gone(process)?, was_refused);
+            limit_log::note_end(node, limit, !node.is_gone(process)?, was_refused);
         }
         if node.living()?.is_none() { node.restart() } else { Ok(()) }
     }

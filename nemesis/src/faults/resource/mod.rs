@@ -6,7 +6,7 @@
 mod cgroup;
 mod cpu;
 mod memory;
-mod pressed;
+mod limit_log;
 mod rlimit;
 
 use std::fmt;
@@ -25,7 +25,7 @@ use crate::target::Target;
 
 pub use cgroup::remove_control_groups;
 pub(super) use cpu::{is_suspended, notify_cpu_limiters};
-pub use pressed::{PressedProcess, may_end_of_memory, pressed_file};
+pub use limit_log::{MemoryLimitRecord, may_have_run_out_of_memory, memory_limits_file};
 
 /// The resource that is limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -74,12 +74,12 @@ impl fmt::Display for ResourceFault {
 
 pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("resource", "processes have no file descriptors left (real nodes only)", |_, aim| {
-        resource(aim.few(), ResourceFault::Descriptors)
+        resource(aim.or_minority(), ResourceFault::Descriptors)
     }),
     KindSpec::new(
         "resource-descriptors",
         "processes cannot open files or accept connections (real nodes only)",
-        |_, aim| resource(aim.few(), ResourceFault::Descriptors),
+        |_, aim| resource(aim.or_minority(), ResourceFault::Descriptors),
     ),
     KindSpec::new("resource-processor", "processes get 2 to 20 % of a CPU (real nodes only)", |rng, aim| {
         resource(aim.any(rng)?, ResourceFault::CpuPercent(rng.random_range(2..=20)))
@@ -87,7 +87,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "resource-memory",
         "processes of a minority may use 1 to 16 MiB more memory, and may be killed for it (real nodes only)",
-        |rng, aim| resource(aim.few(), ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384))),
+        |rng, aim| resource(aim.or_minority(), ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384))),
     ),
 ];
 

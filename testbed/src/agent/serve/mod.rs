@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use labrys_nemesis::{
-    Engine, Failure, FaultReport, Host, Journal, Outcome, Patience, ProcessIdentity, ProcessState, Programs,
+    Engine, Failure, FaultReport, Host, Journal, Outcome, Timeouts, ProcessIdentity, ProcessState, Programs,
     Request,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -260,7 +260,7 @@ impl Agent {
             false => programs.clock.clear(),
         }
         let mut engine =
-            Engine::new(setup.run_tag.clone(), hosts(&setup, &host), Patience::default(), journal)
+            Engine::new(setup.run_tag.clone(), hosts(&setup, &host), Timeouts::default(), journal)
                 .with_programs(programs)
                 .acting_only_on(setup.node.clone());
         if !host.has_external_process()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use labrys_harness::system::{Cluster as Nodes, Needs, NodeStatus, System as Described, find_program};
+use labrys_harness::system::{Cluster as Nodes, ClusterSettings, NodeStatus, System as Described, find_program};
 use labrys_nemesis::Host;
 use labrys_seed::Seed;
 use labrys_testbed::NetnsTestbed;
@@ -84,11 +84,11 @@ impl Cluster {
             places.push((Arc::clone(host), directory));
         }
         let described = labrys_systems::find(system.name())?;
-        let needs = Needs {
+        let settings = ClusterSettings {
             options: system.options(options.election_timeout),
-            ..Needs::only(find_program(&described)?, Seed(1))
+            ..ClusterSettings::new(find_program(&described)?, Seed(1))
         };
-        let nodes = Nodes::new(&described, places, &needs)?;
+        let nodes = Nodes::new(&described, places, &settings)?;
         let addresses = (0..options.nodes).map(|node| nodes.client_address(node)).collect();
         let cluster = Cluster { system, described, nodes, hosts, addresses };
         for node in 0..options.nodes {

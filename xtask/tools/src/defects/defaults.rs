@@ -219,7 +219,7 @@ fn search(
 fn simulated_run(file: &DefectFile, seed: Seed, wanted: [bool; 2]) -> anyhow::Result<[Observation; 2]> {
     let run = |checks: Checks| -> anyhow::Result<Observation> {
         let simulated = simulate(&configure(&simulated_options(Some(file), checks), seed)?.0)?;
-        let violates = Violation::all(&simulated.verdict).into_iter().next().map(|violation| violation.of);
+        let violates = Violation::all(&simulated.verdict).into_iter().next().map(|violation| violation.name);
         Ok(Observation { seconds: simulated.simulated.as_secs_f64(), violates })
     };
     let first = run(if wanted[0] { Checks::All } else { Checks::BlackBox })?;

@@ -95,7 +95,7 @@ fn perform(task: Task, arguments: &Arguments) -> anyhow::Result<Outcome> {
     let shrunk = match &searched.found {
         Some((config, found)) if is_first && !arguments.no_shrink => {
             let started = Instant::now();
-            let shrunk = shrink(config, Some(&found.of), Limits::default(), &mut |_, _| ())?;
+            let shrunk = shrink(config, Some(&found.name), Limits::default(), &mut |_, _| ())?;
             shrunk.map(|shrunk| (shrunk, started.elapsed()))
         }
         _ => None,
@@ -128,7 +128,7 @@ impl Outcome {
             size
         });
         let found = self.searched.found.as_ref().map(|(config, failure)| {
-            json!({ "seed": config.seed.0, "by": failure.of, "what": failure.what, "shrunk": shrunk })
+            json!({ "seed": config.seed.0, "by": failure.name, "what": failure.message, "shrunk": shrunk })
         });
         json!({
             // The seeds of the runs derive from this.
@@ -218,7 +218,7 @@ fn row(searches: &[Outcome]) -> String {
         searches.iter().map(of_found).collect::<Vec<_>>().join("; ")
     };
     let by: BTreeSet<&str> =
-        searches.iter().filter_map(|done| Some(done.searched.found.as_ref()?.1.of.as_str())).collect();
+        searches.iter().filter_map(|done| Some(done.searched.found.as_ref()?.1.name.as_str())).collect();
     let shrunk = searches.iter().find_map(|done| Some(done.shrunk.as_ref()?.0.after));
     let shrunk = shrunk.map_or_else(
         || "–".to_owned(),

@@ -1,4 +1,4 @@
-//! [`Needs`]: a run's settings for the system under test.
+//! [`ClusterSettings`]: a run's settings for the system under test.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ pub enum NodeClock {
 
 /// Settings for an attached cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RunningCluster {
+pub struct AttachedCluster {
     /// The client port of each node. `None` means the description's port.
     pub ports: Vec<Option<u16>>,
     /// Differs in every run, because the data of earlier runs is still there.
@@ -28,7 +28,7 @@ pub struct RunningCluster {
 
 /// A run's settings for the system under test.
 #[derive(Clone, Debug)]
-pub struct Needs {
+pub struct ClusterSettings {
     /// The path of the node program on the nodes' machines.
     pub program: PathBuf,
     /// System options, as `NAME=VALUE`.
@@ -52,13 +52,13 @@ pub struct Needs {
     /// Whether the description's files were uploaded to each node's directory.
     pub has_uploaded_files: bool,
     /// Set if the cluster is attached.
-    pub running: Option<RunningCluster>,
+    pub running: Option<AttachedCluster>,
 }
 
-impl Needs {
+impl ClusterSettings {
     /// Returns the default settings for `program`.
-    pub fn only(program: PathBuf, seed: Seed) -> Needs {
-        Needs {
+    pub fn new(program: PathBuf, seed: Seed) -> ClusterSettings {
+        ClusterSettings {
             program,
             options: Vec::new(),
             consistency: Level::default().to_string(),

@@ -12,9 +12,9 @@ use crate::evidence::{Limit, LimitMechanism};
 use crate::faults::injector::{Node, StepError, StepResult};
 use crate::host::{Host, ProcessIdentity};
 
-/// A line of [`pressed_file`]. The last line of a process is the current one.
+/// A line of [`memory_limits_file`]. The last line of a process is the current one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PressedProcess {
+pub struct MemoryLimitRecord {
     /// The limited process.
     #[serde(flatten)]
     pub process: ProcessIdentity,
@@ -27,15 +27,15 @@ pub struct PressedProcess {
 /// Grace period for a process to exit after a failed allocation.
 const GRACE_PERIOD_MS: u64 = 2_000;
 
-/// Returns the path of a node's log of memory limits: JSON Lines of [`PressedProcess`].
-pub fn pressed_file(directory: &Path) -> PathBuf {
-    directory.join("pressed.jsonl")
+/// Returns the path of a node's log of memory limits: JSON Lines of [`MemoryLimitRecord`].
+pub fn memory_limits_file(directory: &Path) -> PathBuf {
+    directory.join("memory-limits.jsonl")
 }
 
-/// Returns whether a memory fault may explain a process's exit, given the lines of its node's [`pressed_file`]. Reads the
+/// Returns whether a memory fault may explain a process's exit, given the lines of its node's [`memory_limits_file`]. Reads the
 /// cgroup's counters if the limit is still active.
-pub fn may_end_of_memory(
-    lines: &[PressedProcess],
+pub fn may_have_run_out_of_memory(
+    lines: &[MemoryLimitRecord],
     host: &dyn Host,
     process: ProcessIdentity,
     ended_unix_ms: Option<u64>,
@@ -84,8 +84,8 @@ pub(super) fn note_end(node: &Node<'_>, limit: &Limit, is_alive: bool, was_refus
 
 pub(super) fn note(node: &Node<'_>, limit: &Limit, until_unix_ms: Option<u64>) -> StepResult {
     let counted_by = Some(limit.clone()).filter(|limit| limit.by != LimitMechanism::Rlimit);
-    let line = serde_json::to_string(&PressedProcess { process: limit.process, counted_by, until_unix_ms })?;
-    let file = pressed_file(&node.daemon()?.directory).to_string_lossy().into_owned();
+    let line = serde_json::to_string(&MemoryLimitRecord { process: limit.process, counted_by, until_unix_ms })?;
+    let file = memory_limits_file(&node.daemon()?.directory).to_string_lossy().into_owned();
     node.host.run("sh", &["-c", "printf '%s\\n' \"$2\" >> \"$1\"", "sh", &file, &line])?;
     Ok(())
 }
