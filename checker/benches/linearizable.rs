@@ -14,15 +14,15 @@ use labrys_synthetic::{Object, Recipe, Values};
 /// The rows: a name, a model, and how the history is made.
 fn rows() -> Vec<(String, &'static str, Recipe)> {
     let mut rows = Vec::new();
-    let mut add = |kind: &str, operations, clients, crashed_per_mille, violation_at_per_cent| {
+    let mut add = |kind: &str, operations, clients, crashed_per_mille, violation_at_percent| {
         let (model, values, has_cas) = match kind {
             "unique" => ("register", Values::Unique, false),
             _ => ("cas-register", Values::Below(5), true),
         };
         let object = Object::Register { values, has_cas };
         let keys = if kind == "keyed" { 30 } else { 1 };
-        let recipe = Recipe { object, operations, clients, keys, crashed_per_mille, violation_at_per_cent };
-        let place = violation_at_per_cent.map_or("valid".to_owned(), |place| format!("{place}%"));
+        let recipe = Recipe { object, operations, clients, keys, crashed_per_mille, violation_at_percent };
+        let place = violation_at_percent.map_or("valid".to_owned(), |place| format!("{place}%"));
         let name = format!("{kind}/{operations}/{clients}/{crashed_per_mille}/{place}");
         rows.push((name, model, recipe));
     };

@@ -1,13 +1,13 @@
-//! Transfers between accounts: each read of all balances shows the same sum. Snapshot isolation is enough for that. The model `accounts` asks for
-//! linearizability, so it also finds a transfer that was lost.
+//! The `bank` checker: transfers preserve the total of all balances. Snapshot isolation suffices for this.
+//! The `accounts` model requires linearizability, so it also detects lost transfers.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `transfer {:from a, :to b, :amount n}` | any | `n` may have gone from `a` to `b` |
-//! | `read` | `ok {a balance, b balance, …}` | the balances of all accounts at one moment |
+//! | `transfer {:from a, :to b, :amount n}` | any | may have moved `n` from `a` to `b` |
+//! | `read` | `ok {a balance, b balance, …}` | a snapshot of all balances |
 //!
-//! The initial value is the sum, or a map of the balances; `{:total 100, :negative-balances true}` allows balances below 0. Without it the first
-//! read says the sum.
+//! The initial value is the total, or a map of balances. `{:total 100, :negative-balances true}` allows
+//! negative balances. Without an initial value, the first read determines the total.
 
 use labrys_history::{Completion, Operation, Text, Value};
 
@@ -18,24 +18,24 @@ use crate::models::{balances, unknown_function, without_balance, wrong_initial, 
 
 const NAME: &str = "bank";
 
-/// What must be true of all balances.
+/// The invariants on the balances.
 struct Rules {
     total: Option<i128>,
-    may_be_negative: bool,
+    allows_negative: bool,
 }
 
 impl Rules {
     fn of(initial: &Value) -> Option<Rules> {
         let negative = initial.get("negative-balances");
         let total = initial.get("total");
-        let of_options = negative.is_some() || total.is_some();
+        let has_options = negative.is_some() || total.is_some();
         let total = match initial {
             Value::Nil => None,
             Value::Int(total) => Some(i128::from(*total)),
-            _ if of_options => total.and_then(Value::as_int).map(i128::from),
+            _ if has_options => total.and_then(Value::as_int).map(i128::from),
             _ => Some(sum(&balances(initial)?)),
         };
-        Some(Rules { total, may_be_negative: negative == Some(&Value::Bool(true)) })
+        Some(Rules { total, allows_negative: negative == Some(&Value::Bool(true)) })
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) fn check(
     let initial = &initial.of(None);
     let expected = "a sum such as 100, or the balances {0 50, 1 50}";
     let mut rules = Rules::of(initial).ok_or_else(|| wrong_initial(NAME, expected, initial))?;
-    let without_at_first = without_balance(initial);
+    let initially_nil = without_balance(initial);
     for operation in operations {
         match operation.f() {
             "transfer" => continue,
@@ -66,19 +66,19 @@ pub(super) fn check(
             .ok_or_else(|| wrong_result(NAME, operation, "the balances {0 50, 1 50}", value))?;
         findings.observe(1);
         if let Some(account) =
-            without_balance(value).iter().find(|account| !without_at_first.contains(account))
+            without_balance(value).iter().find(|account| !initially_nil.contains(account))
         {
             findings.add("nil-balance", &[operation], &format!("account {account} has no balance"));
             continue;
         }
         let total = sum(&balances);
-        let right = *rules.total.get_or_insert(total);
-        if total != right {
-            let what = format!("the sum of all balances was {total} instead of {right}");
-            findings.add("wrong-total", &[operation], &what);
+        let expected_total = *rules.total.get_or_insert(total);
+        if total != expected_total {
+            let message = format!("the balances add up to {total} instead of {expected_total}");
+            findings.add("wrong-total", &[operation], &message);
         }
         if let Some((_, negative)) =
-            balances.iter().find(|(_, balance)| *balance < 0).filter(|_| !rules.may_be_negative)
+            balances.iter().find(|(_, balance)| *balance < 0).filter(|_| !rules.allows_negative)
         {
             let allowed = "If that is allowed, use --initial '{:negative-balances true}'";
             findings.add(

@@ -1,12 +1,13 @@
-//! Values that are written one after the other, and read together: a read that shows a value also shows all that had been written before that
-//! one began. A strictly serializable store does so; one that is only serializable may not.
+//! The `causal-reverse` checker: a read that observes a write must also observe every write that completed
+//! before that write was invoked. Strict serializability guarantees this; serializability does not.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `write v` | `ok` | `v` is there from then on; each value is written once |
-//! | `read` | `ok [v …]` | the values that were there |
+//! | `write v` | `ok` | inserts `v`; values are unique |
+//! | `read` | `ok [v …]` | all inserted values |
 //!
-//! A read must not show what only a failed write would have written, nor what is written later. O(n log n) for n writes and all values that were read.
+//! A read must not observe a failed write, or one that is invoked after the read completes. O(n log n), where
+//! n counts the writes and all values that were read.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -18,7 +19,7 @@ use crate::models::{elements, unknown_function, wrong_argument, wrong_result};
 
 pub(super) const NAME: &str = "causal-reverse";
 
-/// Whether numbers are written, and sets are read. No register would return them.
+/// Returns whether the operations write integers and read sets, which rules out a register.
 pub(super) fn is_shown_by(operations: &[Operation<'_>]) -> bool {
     let reads_set = |operation: &Operation<'_>| {
         operation.f() == "read"
@@ -31,7 +32,6 @@ pub(super) fn is_shown_by(operations: &[Operation<'_>]) -> bool {
         && operations.iter().all(|operation| operation.f() == "read" || writes_number(operation))
 }
 
-/// Compares each read with the order of the writes.
 pub(super) fn check(
     operations: &[Operation<'_>],
     _: &Initial,
@@ -49,58 +49,58 @@ pub(super) fn check(
         }
         writes.push(operation);
     }
-    // The writes that succeeded, in order of their ends; and the place of each write among them.
+    // The successful writes in completion order, and each write's position in that order.
     let is_ok = |write: &Operation<'_>| matches!(write.completion(), Completion::Ok { .. });
     let end = |(number, write): (usize, &&Operation<'_>)| {
         write.completed_at().filter(|_| is_ok(write)).map(|end| (end, number))
     };
-    let mut ended: Vec<(u64, usize)> = writes.iter().enumerate().filter_map(end).collect();
-    ended.sort_unstable();
-    let mut places = vec![usize::MAX; writes.len()];
-    for (place, (_, number)) in ended.iter().enumerate() {
-        places[*number] = place;
+    let mut completed: Vec<(u64, usize)> = writes.iter().enumerate().filter_map(end).collect();
+    completed.sort_unstable();
+    let mut positions = vec![usize::MAX; writes.len()];
+    for (position, (_, number)) in completed.iter().enumerate() {
+        positions[*number] = position;
     }
-    // By write, the last read that shows it.
-    let mut shown_by = vec![usize::MAX; writes.len()];
+    // For each write, the last read that observed it.
+    let mut observed_by = vec![usize::MAX; writes.len()];
     for (read, operation) in operations.iter().enumerate() {
         match (operation.f(), operation.completion()) {
             ("write", _) => continue,
             ("read", Completion::Ok { value, .. }) => {
                 let values = elements(value)
-                    .ok_or_else(|| wrong_result(NAME, operation, "the values that were there", value))?;
-                let mut shown: Vec<usize> = Vec::new();
+                    .ok_or_else(|| wrong_result(NAME, operation, "a collection of values", value))?;
+                let mut observed: Vec<usize> = Vec::new();
                 for value in values {
                     match numbers.get(value) {
                         Some(&write) if Some(writes[write].invoked_at()) <= operation.completed_at() => {
-                            shown.push(write);
+                            observed.push(write);
                         }
-                        // It was there at first.
+                        // Part of the initial state.
                         None if !failed.contains(value) => {}
                         _ => {
-                            let what = format!("a read showed {value}, which no operation had written");
-                            findings.add("unexpected", &[operation], &what);
+                            let message = format!("a read returned {value}, which had not been written");
+                            findings.add("unexpected", &[operation], &message);
                         }
                     }
                 }
-                shown.retain(|write| std::mem::replace(&mut shown_by[*write], read) != read);
-                let Some(last) = shown.iter().max_by_key(|write| writes[**write].invoked_at()) else {
+                observed.retain(|write| std::mem::replace(&mut observed_by[*write], read) != read);
+                let Some(last) = observed.iter().max_by_key(|write| writes[**write].invoked_at()) else {
                     continue;
                 };
                 findings.observe(1);
-                // All that had ended when the last one of them began must be there.
-                let before = ended.partition_point(|(end, _)| *end < writes[*last].invoked_at());
-                if shown.iter().filter(|write| places[**write] < before).count() == before {
+                // The read must observe every write that completed before `last` was invoked.
+                let before = completed.partition_point(|(end, _)| *end < writes[*last].invoked_at());
+                if observed.iter().filter(|write| positions[**write] < before).count() == before {
                     continue;
                 }
-                let missing = ended[..before].iter().find(|(_, write)| shown_by[*write] != read);
+                let missing = completed[..before].iter().find(|(_, write)| observed_by[*write] != read);
                 let Some((_, missing)) = missing else { continue };
                 let (missing, last) = (writes[*missing], writes[*last]);
-                let what = format!(
-                    "a read showed {}, but not {}, which had been written before",
+                let message = format!(
+                    "a read returned {} but not {}, which was written earlier",
                     last.value(),
                     missing.value()
                 );
-                findings.add("missing", &[missing, last, operation], &what);
+                findings.add("missing", &[missing, last, operation], &message);
             }
             ("read", _) => {}
             _ => return Err(unknown_function(NAME, operation, "read, write").into()),

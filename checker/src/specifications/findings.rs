@@ -1,4 +1,4 @@
-//! [`Findings`]: what is wrong with a history, by kind, and the verdict of it.
+//! [`Findings`]: collects violations by kind and turns them into a verdict.
 
 use std::collections::BTreeMap;
 
@@ -6,86 +6,87 @@ use labrys_history::Operation;
 
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
-/// The most cases of a kind that stand in the evidence; the statistics have their number.
-const CASES_SHOWN: usize = 10;
+/// Maximum number of examples per kind in the evidence. The statistics count all of them.
+const MAX_EXAMPLES: usize = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// What stands before each sentence: the independent key that is looked at.
+    /// The prefix of each message: the independent key being checked.
     pub key: String,
-    /// Violations by kind, in the order in which they were found.
+    /// Violations by kind, in order of discovery.
     kinds: Vec<Kind>,
-    numbers: BTreeMap<String, serde_json::Value>,
-    /// How many answers could have shown a violation.
+    statistics: BTreeMap<String, serde_json::Value>,
+    /// The number of results that could have revealed a violation.
     observations: u64,
-    /// Why something may be wrong that no answer shows.
-    doubt: Option<String>,
+    /// The first reason why the history cannot be declared valid.
+    unknown_reason: Option<String>,
 }
 
 #[derive(Debug)]
 struct Kind {
     name: &'static str,
-    number: u64,
-    shown: Vec<Evidence>,
+    count: u64,
+    examples: Vec<Evidence>,
 }
 
 impl Findings {
-    /// Adds a violation: its kind in one word, the operations, and what is wrong, in a sentence.
-    pub fn add(&mut self, name: &'static str, operations: &[&Operation<'_>], what: &str) {
-        let place = self.kinds.iter().position(|kind| kind.name == name).unwrap_or_else(|| {
-            self.kinds.push(Kind { name, number: 0, shown: Vec::new() });
+    /// Records a violation of kind `name` that involves `operations`.
+    pub fn add(&mut self, name: &'static str, operations: &[&Operation<'_>], message: &str) {
+        let position = self.kinds.iter().position(|kind| kind.name == name).unwrap_or_else(|| {
+            self.kinds.push(Kind { name, count: 0, examples: Vec::new() });
             self.kinds.len() - 1
         });
-        let kind = &mut self.kinds[place];
-        kind.number += 1;
-        if kind.shown.len() < CASES_SHOWN {
+        let kind = &mut self.kinds[position];
+        kind.count += 1;
+        if kind.examples.len() < MAX_EXAMPLES {
             let events = operations.iter().map(|operation| operation.invoke_index()).collect();
-            kind.shown.push(Evidence::Broken { what: format!("{}{what}", self.key), events });
+            kind.examples.push(Evidence::Broken { what: format!("{}{message}", self.key), events });
         }
     }
 
-    /// Notes that so many answers were compared with what they must be.
-    pub fn observe(&mut self, answers: usize) {
-        self.observations += answers as u64;
+    /// Records that `results` more results were checked.
+    pub fn observe(&mut self, results: usize) {
+        self.observations += results as u64;
     }
 
-    /// Notes why something may be wrong that no answer shows: without a violation, the verdict is unknown.
-    pub fn doubt(&mut self, why: String) {
-        self.doubt.get_or_insert(format!("{}{why}", self.key));
+    /// Records why the history cannot be declared valid. Unless there is a violation, the verdict is then
+    /// unknown.
+    pub fn mark_unknown(&mut self, why: String) {
+        self.unknown_reason.get_or_insert(format!("{}{why}", self.key));
     }
 
-    /// Adds to a number that is not a violation.
+    /// Increments the statistic `name`.
     pub fn count(&mut self, name: &str, more: usize) {
-        let number = self.numbers.entry(name.to_owned()).or_insert_with(|| 0.into());
-        *number = (number.as_u64().unwrap_or(0) + more as u64).into();
+        let count = self.statistics.entry(name.to_owned()).or_insert_with(|| 0.into());
+        *count = (count.as_u64().unwrap_or(0) + more as u64).into();
     }
 
-    /// Notes the shortest, the median, the 95th and 99th percentile, and the longest of some latencies, in milliseconds. Of several independent
-    /// keys the last one counts.
+    /// Records the minimum, median, 95th and 99th percentile and maximum of `latencies_ns`, in milliseconds.
+    /// With several independent keys, the last call wins.
     pub fn latencies(&mut self, name: &str, mut latencies_ns: Vec<u64>) {
         latencies_ns.sort_unstable();
         let Some(last) = latencies_ns.len().checked_sub(1) else { return };
         let at = |percent: usize| serde_json::Value::from(latencies_ns[last * percent / 100] / 1_000_000);
         let all: serde_json::Value = [0, 50, 95, 99, 100].into_iter().map(at).collect();
-        self.numbers.insert(name.to_owned(), all);
+        self.statistics.insert(name.to_owned(), all);
     }
 
     pub fn verdict(self, name: &str) -> CheckVerdict {
         let counts: Vec<String> =
-            self.kinds.iter().map(|kind| format!("{} {}", kind.number, kind.name)).collect();
-        let first = self.kinds.iter().flat_map(|kind| &kind.shown).next().and_then(Evidence::statement);
+            self.kinds.iter().map(|kind| format!("{} {}", kind.count, kind.name)).collect();
+        let first = self.kinds.iter().flat_map(|kind| &kind.examples).next().and_then(Evidence::statement);
         let (validity, reason) = match first {
             Some((what, _)) => (Validity::Invalid, format!("{}: {what}", counts.join(", "))),
             None if self.observations == 0 => {
-                (Validity::Unknown, "nothing was checked: no answer shows what happened".to_owned())
+                (Validity::Unknown, "nothing was checked: no operation returned a result that could reveal a violation".to_owned())
             }
-            None => self.doubt.map_or((Validity::Valid, String::new()), |why| (Validity::Unknown, why)),
+            None => self.unknown_reason.map_or((Validity::Valid, String::new()), |why| (Validity::Unknown, why)),
         };
-        let mut statistics = self.numbers;
+        let mut statistics = self.statistics;
         for kind in &self.kinds {
-            statistics.insert(kind.name.to_owned(), kind.number.into());
+            statistics.insert(kind.name.to_owned(), kind.count.into());
         }
-        let evidence = self.kinds.into_iter().flat_map(|kind| kind.shown).collect();
+        let evidence = self.kinds.into_iter().flat_map(|kind| kind.examples).collect();
         CheckVerdict { evidence, statistics, ..CheckVerdict::new(name, validity, reason, Vec::new()) }
     }
 }

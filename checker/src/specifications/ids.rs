@@ -1,9 +1,9 @@
-//! Identifiers that a system generates: each only once (`unique-ids`), or each greater than those before (`monotonic-ids`).
+//! The `unique-ids` and `monotonic-ids` checkers: generated IDs are distinct, or increase in real-time order.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
 //! | `generate` | `ok id` | `id` was generated during the operation |
-//! | `generate` | `ok nil`, `fail`, `info` | nothing: no client has the identifier |
+//! | `generate` | `ok nil`, `fail`, `info` | ignored: no client received an ID |
 //!
 //! O(n log n).
 
@@ -15,7 +15,7 @@ use crate::check::CheckError;
 use crate::linearizable::Initial;
 use crate::models::unknown_function;
 
-/// The identifiers that clients have, with the operations that generated them.
+/// Returns the IDs that clients received, with their operations.
 fn generated<'o, 'h>(
     name: &str,
     operations: &'o [Operation<'h>],
@@ -34,7 +34,7 @@ fn generated<'o, 'h>(
     Ok(generated)
 }
 
-/// Looks for identifiers that were generated twice.
+/// Reports duplicate IDs.
 pub(super) fn check_uniqueness(
     operations: &[Operation<'_>],
     _: &Initial,
@@ -51,8 +51,8 @@ pub(super) fn check_uniqueness(
     Ok(())
 }
 
-/// Looks for identifiers that are not greater than one that had been generated before their operation began, and for those that two operations
-/// generated at the same time.
+/// Reports duplicate IDs, and IDs that do not exceed one that was returned before their operation was
+/// invoked.
 pub(super) fn check_order(
     operations: &[Operation<'_>],
     _: &Initial,
@@ -63,24 +63,24 @@ pub(super) fn check_order(
     let end = |(number, (operation, _)): (usize, &(&Operation<'_>, &Value))| {
         operation.completed_at().map(|end| (end, number))
     };
-    let mut ended: Vec<(u64, usize)> = generated.iter().enumerate().filter_map(end).collect();
-    ended.sort_unstable();
-    // Of those that ended first, the one with the greatest identifier.
-    let mut greatest: Vec<usize> = Vec::with_capacity(ended.len());
-    for (_, number) in &ended {
+    let mut completed: Vec<(u64, usize)> = generated.iter().enumerate().filter_map(end).collect();
+    completed.sort_unstable();
+    // `greatest[i]` is the operation with the greatest ID among the first `i + 1` to complete.
+    let mut greatest: Vec<usize> = Vec::with_capacity(completed.len());
+    for (_, number) in &completed {
         let before = greatest.last().copied().filter(|before| generated[*before].1 >= generated[*number].1);
         greatest.push(before.unwrap_or(*number));
     }
     let mut by_id: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for &(operation, id) in &generated {
-        let twin = by_id.insert(id, operation);
-        let before = ended.partition_point(|(end, _)| *end < operation.invoked_at());
+        let duplicate = by_id.insert(id, operation);
+        let before = completed.partition_point(|(end, _)| *end < operation.invoked_at());
         let not_less =
-            before.checked_sub(1).map(|last| generated[greatest[last]]).filter(|(_, of)| *of >= id);
+            before.checked_sub(1).map(|last| generated[greatest[last]]).filter(|(_, earlier)| *earlier >= id);
         if let Some((first, other)) = not_less {
-            let what = format!("{id} was generated after {other}");
-            findings.add("reordered", &[first, operation], &what);
-        } else if let Some(first) = twin {
+            let message = format!("{id} was generated after {other}");
+            findings.add("reordered", &[first, operation], &message);
+        } else if let Some(first) = duplicate {
             findings.add("duplicated", &[first, operation], &format!("{id} was generated twice"));
         }
     }

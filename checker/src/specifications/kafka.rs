@@ -1,33 +1,35 @@
-//! Logs of records that clients send and poll, as Kafka has them: with gaps between offsets, and consumers that go on where they were. Jepsen's
-//! `kafka`.
+//! Jepsen's `kafka` checker: logs of records that clients send and poll. Offsets may have gaps, and a
+//! consumer resumes from its last position.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
 //! | `txn`, `send`, `poll` with steps | `ok` | the steps took effect, as a transaction |
-//! | step `[:send k v]` | `[:send k [o v]]` | `v` is in the log `k` at offset `o`; each value is sent once |
+//! | step `[:send k v]` | `[:send k [o v]]` | `v` is in log `k` at offset `o`; values are unique |
 //! | step `[:poll]` | `[:poll {k [[o v] …]}]` | the next records of each log, with their offsets |
-//! | `assign [k …]`, `subscribe [k …]` | `ok`, `info` | the process polls other logs, from anywhere |
+//! | `assign [k …]`, `subscribe [k …]` | `ok`, `info` | the process switches logs and may resume at any offset |
 //!
-//! What is a violation:
+//! Anomalies:
 //!
-//! | name | what happened |
+//! | name | description |
 //! | --- | --- |
-//! | `lost` | a record that was acknowledged was never polled, though later ones of the same log were |
+//! | `lost` | an acknowledged record was never polled, although later records of its log were |
 //! | `duplicated` | a value is at several offsets |
-//! | `inconsistent-offset` | several values were seen at one offset |
-//! | `aborted-read` | a record was polled that a failed operation had sent |
-//! | `unexpected` | a record was polled that no operation had begun to send |
-//! | `precommitted-read` | a transaction polled what it sent itself: others must not see it yet, and neither must it |
-//! | `G1c` | transactions polled what the others sent, in a circle |
-//! | `skipped` | a process polled a record, and then one that is not the next |
-//! | `reordered` | a process polled a record, and then an earlier one |
-//! | `reordered-send` | a process sent a record, and then one that has a smaller offset |
+//! | `inconsistent-offset` | several values are at one offset |
+//! | `aborted-read` | a poll returned a record whose send failed |
+//! | `unexpected` | a poll returned a record whose send had not been invoked |
+//! | `precommitted-read` | a transaction polled its own uncommitted record |
+//! | `G1c` | a cycle of transactions, each of which polled a record of the previous one |
+//! | `skipped` | a consumer skipped a record |
+//! | `reordered` | a consumer went back to an earlier record |
+//! | `reordered-send` | a producer's record got a smaller offset than its previous one |
 //!
-//! After a `subscribe`, the system may move logs from one consumer to another at any time. So if there is any, only records of one poll must follow
-//! one another. If a record that was acknowledged was never polled, and no later one either, it may be lost: the verdict is unknown.
+//! After a `subscribe`, the system may rebalance logs between consumers at any time, so records need to be
+//! consecutive only within one poll. If neither an acknowledged record nor any later one was polled, the
+//! record may be lost, and the verdict is unknown.
 //!
-//! The logs are empty at first, or what they hold is unknown. Then an `unexpected` record may have been there, unless it is behind one that was sent. If
-//! the user did not say what they hold, the verdict is unknown. O(n log n) for n records.
+//! The logs are initially empty or unknown. If they are unknown, an `unexpected` record may be an initial
+//! one, unless it follows a record that was sent. If the user specified neither, such a record makes the
+//! verdict unknown. O(n log n) for n records.
 
 use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
@@ -40,32 +42,31 @@ use crate::transactions::shortest_cycles;
 
 const NAME: &str = "kafka";
 
-/// A record of a log.
 struct Record<'h> {
     log: usize,
     value: &'h Value,
-    /// The operation that sent it: of several attempts the one of which most is known.
+    /// The operation that sent it. Among several attempts, `ok` is preferred to `info`, and `info` to `fail`.
     sent_by: Option<usize>,
-    /// The number of attempts that did not fail, and when the first of them began.
+    /// The number of attempts that did not fail, and the invocation of the first.
     attempts: usize,
-    sent_from: Option<u64>,
-    /// Of the operations that polled it, the one that ended first.
+    first_sent_at: Option<u64>,
+    /// The first operation to complete that polled it.
     polled_by: Option<usize>,
-    /// Its place among the known records of its log.
-    place: Option<usize>,
+    /// Its rank among the known records of its log.
+    rank: Option<usize>,
 }
 
-/// That an operation sent or polled a record.
+/// A send or poll of one record.
 #[derive(Clone, Copy)]
 struct Access {
     operation: usize,
     record: usize,
     offset: Option<i64>,
-    /// Which poll of all; `None`: it was sent.
+    /// The poll's serial number, or `None` for a send.
     poll: Option<usize>,
 }
 
-/// What the operations of a history did to logs.
+/// The records and accesses of a history.
 #[derive(Default)]
 struct Logs<'h> {
     names: Vec<String>,
@@ -77,7 +78,7 @@ struct Logs<'h> {
 }
 
 impl<'h> Logs<'h> {
-    /// The record of a log with this value. JSON has numbers as texts where they name the entries of an object.
+    /// Interns a record. Logs are identified by text, because JSON turns numeric map keys into strings.
     fn record(&mut self, log: &Value, value: &'h Value) -> usize {
         let name = log.as_text().map_or_else(|| log.to_string(), str::to_owned);
         let log = *self.log_numbers.entry(name.clone()).or_insert(self.names.len());
@@ -92,16 +93,16 @@ impl<'h> Logs<'h> {
                 value,
                 sent_by: None,
                 attempts: 0,
-                sent_from: None,
+                first_sent_at: None,
                 polled_by: None,
-                place: None,
+                rank: None,
             });
         }
         record
     }
 
-    /// Reads the steps of an operation; `None` if they are none.
-    fn take(&mut self, operations: &[Operation<'h>], number: usize) -> Option<()> {
+    /// Adds the steps of an operation. Returns `None` if they are malformed.
+    fn add_steps(&mut self, operations: &[Operation<'h>], number: usize) -> Option<()> {
         let operation = &operations[number];
         let invoked = operation.value().as_sequence()?;
         let (steps, is_ok) = match operation.completion() {
@@ -113,24 +114,25 @@ impl<'h> Logs<'h> {
             match (step.first()?.as_text()?, &step[1..]) {
                 ("send", [log, sent]) => {
                     // The result is `[offset value]`, or the value alone.
-                    let asked =
+                    let argument =
                         invoked.get(position).and_then(Value::as_sequence).and_then(|step| step.get(2));
                     let (offset, value) = match sent.as_sequence() {
-                        Some([offset, value]) if is_ok && asked != Some(sent) => (offset.as_int(), value),
+                        Some([offset, value]) if is_ok && argument != Some(sent) => (offset.as_int(), value),
                         _ => (None, sent),
                     };
                     let record = self.record(log, value);
-                    // If a second attempt fails, the first one may have sent it; if that is known, no other attempt matters.
+                    // A failed retry does not undo an earlier attempt, so keep the attempt that most likely
+                    // took effect.
                     let was_sent = |number: usize| match operations[number].completion() {
                         Completion::Ok { .. } => 2,
                         Completion::Info { .. } => 1,
                         Completion::Fail { .. } => 0,
                     };
-                    let Record { sent_by, attempts, sent_from, .. } = &mut self.records[record];
+                    let Record { sent_by, attempts, first_sent_at, .. } = &mut self.records[record];
                     *sent_by = sent_by.filter(|&first| was_sent(first) > was_sent(number)).or(Some(number));
                     if was_sent(number) > 0 {
                         *attempts += 1;
-                        sent_from.get_or_insert(operation.invoked_at());
+                        first_sent_at.get_or_insert(operation.invoked_at());
                     }
                     self.accesses.push(Access { operation: number, record, offset, poll: None });
                 }
@@ -161,58 +163,58 @@ impl<'h> Logs<'h> {
         format!("{} of log {}", record.value, self.names[record.log])
     }
 
-    /// Finds the order of the records of each log, and offsets and values that contradict each other.
-    fn sort(&mut self, operations: &[Operation<'_>], findings: &mut Findings) {
+    /// Ranks the records of each log by offset. Reports `inconsistent-offset` and `duplicated`.
+    fn rank_records(&mut self, operations: &[Operation<'_>], findings: &mut Findings) {
         let of_access = |access: &Access| {
             Some((self.records[access.record].log, access.offset?, access.record, access.operation))
         };
-        let mut places: Vec<(usize, i64, usize, usize)> =
+        let mut located: Vec<(usize, i64, usize, usize)> =
             self.accesses.iter().filter_map(of_access).collect();
-        places.sort_unstable();
-        places.dedup_by_key(|place| (place.0, place.1, place.2));
-        for of_log in places.chunk_by(|a, b| a.0 == b.0) {
-            for (place, same) in of_log.chunk_by(|a, b| a.1 == b.1).enumerate() {
+        located.sort_unstable();
+        located.dedup_by_key(|rank| (rank.0, rank.1, rank.2));
+        for of_log in located.chunk_by(|a, b| a.0 == b.0) {
+            for (rank, same) in of_log.chunk_by(|a, b| a.1 == b.1).enumerate() {
                 if let [first, second, ..] = same {
                     let [one, other] = [first, second].map(|found| self.records[found.2].value);
-                    let what =
-                        format!("offset {} of log {} had {one} and {other}", first.1, self.names[first.0]);
+                    let message =
+                        format!("offset {} of log {} holds both {one} and {other}", first.1, self.names[first.0]);
                     findings.add(
                         "inconsistent-offset",
                         &[&operations[first.3], &operations[second.3]],
-                        &what,
+                        &message,
                     );
                 }
                 for (_, offset, record, operation) in same {
-                    if self.records[*record].place.is_some() {
+                    if self.records[*record].rank.is_some() {
                         let record = self.describe(&self.records[*record]);
-                        let what = format!("{record} is at offset {offset}, and at an earlier one too");
-                        findings.add("duplicated", &[&operations[*operation]], &what);
+                        let message = format!("{record} appears again at offset {offset}");
+                        findings.add("duplicated", &[&operations[*operation]], &message);
                     } else {
-                        self.records[*record].place = Some(place);
+                        self.records[*record].rank = Some(rank);
                     }
                 }
             }
         }
     }
 
-    /// Compares what was sent with what was polled.
-    fn compare(&self, operations: &[Operation<'_>], initial: &Initial, findings: &mut Findings) {
-        // By log, the last place that any process polled.
+    /// Compares sends with polls. Reports `lost`, `aborted-read` and `unexpected`.
+    fn check_delivery(&self, operations: &[Operation<'_>], initial: &Initial, findings: &mut Findings) {
+        // For each log, the highest rank that was polled.
         let mut last = vec![None; self.names.len()];
         for record in self.records.iter().filter(|record| record.polled_by.is_some()) {
-            last[record.log] = last[record.log].max(record.place);
+            last[record.log] = last[record.log].max(record.rank);
         }
-        // By log, the first place that a record got when it was sent. No record from there on was there at first.
+        // For each log, the lowest rank that a send returned. Records from there on cannot be initial ones.
         let mut first_sent = vec![usize::MAX; self.names.len()];
         for access in self.accesses.iter().filter(|access| access.poll.is_none() && access.offset.is_some()) {
-            let Record { log, place, .. } = self.records[access.record];
-            first_sent[log] = first_sent[log].min(place.unwrap_or(usize::MAX));
+            let Record { log, rank, .. } = self.records[access.record];
+            first_sent[log] = first_sent[log].min(rank.unwrap_or(usize::MAX));
         }
         let nothing = Initial::Value(Value::Nil);
         let mut unseen = 0;
         for record in &self.records {
             if let Some(poll) = record.polled_by {
-                let is_new = record.place.is_some_and(|place| place >= first_sent[record.log]);
+                let is_new = record.rank.is_some_and(|rank| rank >= first_sent[record.log]);
                 let initial = if is_new { &nothing } else { initial };
                 self.check_sender(record, poll, operations, initial, findings);
                 continue;
@@ -220,24 +222,25 @@ impl<'h> Logs<'h> {
             let is_acknowledged =
                 |send: &usize| matches!(operations[*send].completion(), Completion::Ok { .. });
             let Some(send) = record.sent_by.filter(is_acknowledged) else { continue };
-            if record.place.is_some() && record.place < last[record.log] {
-                let what =
+            if record.rank.is_some() && record.rank < last[record.log] {
+                let message =
                     format!("{} was sent and never polled, but later records were", self.describe(record));
-                findings.add("lost", &[&operations[send]], &what);
+                findings.add("lost", &[&operations[send]], &message);
             } else {
                 unseen += 1;
             }
         }
         findings.count("unseen", unseen);
         if unseen > 0 {
-            findings.doubt(format!(
+            findings.mark_unknown(format!(
                 "acknowledged records that may be lost, because neither they nor later ones of their logs were polled: {unseen}. \
                  Poll each log to its end before the test ends"
             ));
         }
     }
 
-    /// Compares a record that `poll` was the first to return with the operations that sent it. `initial` is what may have been there before them.
+    /// Checks that a record was sent before `poll`, the first to return it, completed. Otherwise `initial`
+    /// must allow it.
     fn check_sender(
         &self,
         record: &Record<'_>,
@@ -247,73 +250,74 @@ impl<'h> Logs<'h> {
         findings: &mut Findings,
     ) {
         let had_begun = |began: u64| Some(began) <= operations[poll].completed_at();
-        if record.sent_from.is_some_and(had_begun) {
+        if record.first_sent_at.is_some_and(had_begun) {
             return;
         }
-        let record_in_words = self.describe(record);
-        let (what, involved) = match record.sent_by {
+        let description = self.describe(record);
+        let (message, involved) = match record.sent_by {
             Some(send) if record.attempts == 0 && had_begun(operations[send].invoked_at()) => {
-                let what = format!("{record_in_words} was polled, but sending it had failed");
-                findings.add("aborted-read", &[&operations[send], &operations[poll]], &what);
+                let message = format!("{description} was polled, but its send failed");
+                findings.add("aborted-read", &[&operations[send], &operations[poll]], &message);
                 return;
             }
             Some(send) => {
-                let what = format!("{record_in_words} was polled before it was sent");
-                (what, vec![&operations[poll], &operations[send]])
+                let message = format!("{description} was polled before it was sent");
+                (message, vec![&operations[poll], &operations[send]])
             }
-            None => (format!("{record_in_words} was polled, but never sent"), vec![&operations[poll]]),
+            None => (format!("{description} was polled, but never sent"), vec![&operations[poll]]),
         };
         match initial {
-            // It was there at first.
+            // It may be an initial record.
             Initial::Unknown => {}
-            Initial::NotSaid => findings.doubt(format!(
-                "{what}. If it was there before the first operation, add --initial unknown. If nothing was, add --initial nil"
+            Initial::NotSaid => findings.mark_unknown(format!(
+                "{message}. If the logs were not empty initially, add --initial unknown. If they were, add --initial nil"
             )),
-            Initial::Value(_) | Initial::ByKey(_) => findings.add("unexpected", &involved, &what),
+            Initial::Value(_) | Initial::ByKey(_) => findings.add("unexpected", &involved, &message),
         }
     }
 
-    /// Finds transactions that polled records before the transactions that sent them had ended.
+    /// Reports `precommitted-read` and `G1c`.
     fn check_transactions(&self, operations: &[Operation<'_>], findings: &mut Findings) {
         let mut reads = Vec::new();
         for access in self.accesses.iter().filter(|access| access.poll.is_some()) {
             let record = &self.records[access.record];
-            // Of several attempts, any may have sent it.
+            // With several attempts, the sender is ambiguous.
             let Some(send) = record.sent_by.filter(|_| record.attempts == 1) else { continue };
             if send == access.operation {
-                let what = format!("a transaction sent {}, and polled it too", self.describe(record));
-                findings.add("precommitted-read", &[&operations[send]], &what);
+                let message = format!("a transaction sent {}, and polled it too", self.describe(record));
+                findings.add("precommitted-read", &[&operations[send]], &message);
             }
             reads.push((send, access.operation));
         }
         for cycle in shortest_cycles(operations.len(), &reads, &[]) {
             let involved: Vec<&Operation<'_>> = cycle.iter().map(|number| &operations[*number]).collect();
-            let what = format!(
-                "each of {} transactions polled what another one of them sent, so none can have been the first",
+            let message = format!(
+                "{} transactions form a cycle in which each polled a record that the previous one sent",
                 cycle.len()
             );
-            findings.add("G1c", &involved, &what);
+            findings.add("G1c", &involved, &message);
         }
     }
 
-    /// Follows each process through the logs that it polls and sends to.
-    fn follow(&self, operations: &[Operation<'_>], findings: &mut Findings) {
-        let may_move = operations.iter().any(|operation| operation.f() == "subscribe");
+    /// Checks the order of each process's polls and sends. Reports `skipped`, `reordered` and
+    /// `reordered-send`.
+    fn check_process_order(&self, operations: &[Operation<'_>], findings: &mut Findings) {
+        let may_rebalance = operations.iter().any(|operation| operation.f() == "subscribe");
         let mut accesses = self.accesses.iter().peekable();
-        // By process, log, and whether it sends: the last access.
+        // The last access for each (process, log, is a send).
         let mut latest: FxHashMap<(&Process, usize, bool), Access> = FxHashMap::default();
-        // By process, the last operation that changed what it polls next.
+        // For each process, the last operation that may have changed its position.
         let mut assigned: FxHashMap<&Process, usize> = FxHashMap::default();
         for (number, operation) in operations.iter().enumerate() {
             let process = operation.process();
-            // A poll of unknown outcome may have moved it on.
+            // An indeterminate poll may have advanced the position.
             let is_unknown = matches!(operation.completion(), Completion::Info { .. });
             if is_unknown || matches!(operation.f(), "assign" | "subscribe") {
                 assigned.insert(process, number);
             }
             while let Some(access) = accesses.next_if(|access| access.operation == number) {
                 let record = &self.records[access.record];
-                if !matches!(operation.completion(), Completion::Ok { .. }) || record.place.is_none() {
+                if !matches!(operation.completion(), Completion::Ok { .. }) || record.rank.is_none() {
                     continue;
                 }
                 let Some(before) = latest.insert((process, record.log, access.poll.is_none()), *access)
@@ -321,15 +325,15 @@ impl<'h> Logs<'h> {
                     continue;
                 };
                 let is_assigned = assigned.get(process).is_some_and(|assigned| *assigned > before.operation);
-                if access.poll.is_some() && access.poll != before.poll && (may_move || is_assigned) {
+                if access.poll.is_some() && access.poll != before.poll && (may_rebalance || is_assigned) {
                     continue;
                 }
                 let previous = &self.records[before.record];
-                let kind = match (access.poll, record.place.cmp(&previous.place)) {
+                let kind = match (access.poll, record.rank.cmp(&previous.rank)) {
                     (None, std::cmp::Ordering::Less) => "reordered-send",
                     (None, _) => continue,
                     (Some(_), std::cmp::Ordering::Greater) => {
-                        if record.place == previous.place.map(|place| place + 1) {
+                        if record.rank == previous.rank.map(|rank| rank + 1) {
                             continue;
                         }
                         "skipped"
@@ -337,14 +341,17 @@ impl<'h> Logs<'h> {
                     (Some(_), _) => "reordered",
                 };
                 let (first, second) = (self.describe(previous), self.describe(record));
-                let what = format!("process {process} had {first}, and then {second}");
-                findings.add(kind, &[&operations[before.operation], operation], &what);
+                
+let message = match access.poll {
+Some(_) => format!("process {process} polled {first} and then {second}"),
+None => format!("process {process} sent {first} and then {second}, which got a smaller offset"),
+};
+                findings.add(kind, &[&operations[before.operation], operation], &message);
             }
         }
     }
 }
 
-/// Follows all records from their senders to the processes that poll them.
 pub(super) fn check(
     operations: &[Operation<'_>],
     initial: &Initial,
@@ -355,17 +362,17 @@ pub(super) fn check(
         match operation.f() {
             "txn" | "send" | "poll" => {
                 let expected = "steps [[:send key value] [:poll] …]";
-                logs.take(operations, number).ok_or_else(|| wrong_argument(NAME, operation, expected))?;
+                logs.add_steps(operations, number).ok_or_else(|| wrong_argument(NAME, operation, expected))?;
             }
-            // Jepsen's own.
+            // Control operations in Jepsen's histories.
             "assign" | "subscribe" | "crash" | "debug-topic-partitions" => {}
             _ => return Err(unknown_function(NAME, operation, "txn, send, poll, assign, subscribe").into()),
         }
     }
     findings.observe(logs.polls);
-    logs.sort(operations, findings);
-    logs.compare(operations, initial, findings);
+    logs.rank_records(operations, findings);
+    logs.check_delivery(operations, initial, findings);
     logs.check_transactions(operations, findings);
-    logs.follow(operations, findings);
+    logs.check_process_order(operations, findings);
     Ok(())
 }

@@ -1,13 +1,15 @@
-//! Transactions that write one key, each key once, and others that read several: all of them must see the writes in one order. If one read shows
-//! x without y, and another one y without x, that is a long fork: parallel snapshot isolation allows it, snapshot isolation does not.
+//! The `long-fork` checker. Transactions write one key, each key once, or read several keys. All reads must
+//! agree on the order of the writes. A long fork is one read that sees x but not y, and another that sees y
+//! but not x. Parallel snapshot isolation allows it; snapshot isolation does not.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `txn [[:w k v]]` | any | `k` has a value from some time on |
-//! | `txn [[:r k nil] [:r l nil] …]` | `ok [[:r k v] [:r l nil] …]` | `k` had a value then, and `l` had none |
+//! | `txn [[:w k v]]` | any | sets `k` |
+//! | `txn [[:r k nil] [:r l nil] …]` | `ok [[:r k v] [:r l nil] …]` | `k` was set and `l` was not |
 //!
-//! The function may also be `read` or `write`. Reads need not be of the same keys: x without y, y without z, and z without x have no order either. The
-//! model `rw-register` finds the same as `G-nonadjacent-item`, if it knows the writes. O(n) for n keys in all reads, if there is an order.
+//! The function may also be `read` or `write`. Reads may cover different keys: x without y, y without z, and
+//! z without x form a cycle too. The `rw-register` model reports the same anomaly as `G-nonadjacent-item` if
+//! the history contains the writes. O(n) on a valid history, where n counts the keys of all reads.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -18,7 +20,7 @@ use crate::linearizable::Initial;
 use crate::models::wrong_result;
 use crate::transactions::shortest_cycles;
 
-/// A step that reads: its key, and what was there.
+/// Returns the key and the result of a read step.
 fn read(step: &Value) -> Option<(&Value, &Value)> {
     match step.as_sequence() {
         Some([f, key, value]) if matches!(f.as_text(), Some("r" | "read")) => Some((key, value)),
@@ -26,12 +28,11 @@ fn read(step: &Value) -> Option<(&Value, &Value)> {
     }
 }
 
-/// The keys of a transaction and what it read there; `None` if it writes, or does anything else.
+/// Returns the keys and results of a read-only transaction, or `None` for any other.
 fn reads_of(transaction: &Value) -> Option<Vec<(&Value, &Value)>> {
     transaction.as_sequence()?.iter().map(read).collect()
 }
 
-/// Compares the orders in which reads show the writes.
 pub(super) fn check(
     operations: &[Operation<'_>],
     _: &Initial,
@@ -40,8 +41,9 @@ pub(super) fn check(
     let mut keys: Vec<&Value> = Vec::new();
     let mut numbers: FxHashMap<&Value, usize> = FxHashMap::default();
     let mut values: FxHashMap<&Value, &Value> = FxHashMap::default();
-    // Pairs of a write and a read that shows it, and of a read and a write that it does not show. The writes are numbered behind the operations.
-    let (mut shown, mut missed) = (Vec::new(), Vec::new());
+    // Edges from a write to a read that observes it, and from a read to a write that it misses. Writes are
+    // numbered after the operations.
+    let (mut observed, mut missed) = (Vec::new(), Vec::new());
     for (read, operation) in operations.iter().enumerate() {
         let Completion::Ok { value, .. } = operation.completion() else { continue };
         let Some(reads) = reads_of(value).filter(|reads| reads.len() > 1) else { continue };
@@ -61,24 +63,24 @@ pub(super) fn check(
                 let expected = "values of keys that are written only once";
                 return Err(wrong_result("long-fork", operation, expected, value).into());
             }
-            shown.push((write, read));
+            observed.push((write, read));
         }
     }
-    for cycle in shortest_cycles(operations.len() + keys.len(), &shown, &missed) {
+    for cycle in shortest_cycles(operations.len() + keys.len(), &observed, &missed) {
         report(&cycle, operations, &keys, findings);
     }
     Ok(())
 }
 
-/// Reports reads and writes that alternate, each of which comes before the next one, and the last before the first.
+/// Reports a cycle of alternating reads and writes.
 fn report(cycle: &[usize], operations: &[Operation<'_>], keys: &[&Value], findings: &mut Findings) {
-    let key = |place: usize| keys[cycle[place % cycle.len()] - operations.len()];
+    let key = |position: usize| keys[cycle[position % cycle.len()] - operations.len()];
     let (mut involved, mut seen) = (Vec::new(), Vec::new());
-    for (place, number) in cycle.iter().enumerate() {
+    for (position, number) in cycle.iter().enumerate() {
         let Some(operation) = operations.get(*number) else { continue };
-        let (before, after) = (key(place + cycle.len() - 1), key(place + 1));
+        let (before, after) = (key(position + cycle.len() - 1), key(position + 1));
         involved.push(operation);
-        seen.push(format!("key {before} with a value and key {after} without one"));
+        seen.push(format!("the write to key {before} but not the write to key {after}"));
     }
-    findings.add("long-fork", &involved, &format!("a read showed {}", seen.join(", and another one ")));
+    findings.add("long-fork", &involved, &format!("one read saw {}", seen.join("; another saw ")));
 }

@@ -1,9 +1,11 @@
-//! [`Specification`]: what histories of Jepsen's workloads must show, where that is not linearizability: less, or something about several objects.
+//! Checkers for Jepsen's workloads whose property is not linearizability: it is weaker, or it spans several
+//! objects.
 //!
-//! The names are Jepsen's, or stand in brackets behind the description. Each looks at all operations once and counts what is wrong; none
-//! searches. Where a client does not know an outcome, both outcomes are possible, and only what neither explains is a violation.
+//! Each has Jepsen's name, or gives that name in its description. Each counts anomalies in one pass, without
+//! a search. An indeterminate operation may or may not have happened, and an anomaly is reported only if
+//! neither case explains it.
 //!
-//! A new specification is a file and a row of [`SPECIFICATIONS`].
+//! To add a checker, add a file and an entry in [`SPECIFICATIONS`].
 
 mod bank;
 mod causal_reverse;
@@ -22,36 +24,37 @@ use crate::linearizable::Initial;
 use crate::verdict::CheckVerdict;
 use findings::Findings;
 
-/// A row of the table of specifications.
+/// An entry of [`SPECIFICATIONS`].
 #[derive(Debug)]
 pub struct SpecificationRow {
-    /// The name on the command line, and in the verdict.
+    /// The name on the command line and in the verdict.
     pub name: &'static str,
     /// One line for `--help`.
     pub description: &'static str,
-    /// If a history has exactly these functions, it can only mean this specification. Empty: it must be asked for.
+    /// The sorted set of functions that identifies this checker. If empty, the functions alone do not select
+    /// it.
     functions: &'static [&'static str],
-    /// Looks at the operations on one independent key, and at what it held before them.
+    /// Checks the operations on one independent key, given its initial value.
     check: fn(&[Operation<'_>], &Initial, &mut Findings) -> Result<(), CheckError>,
 }
 
-/// All specifications, by name.
+/// All workload checkers, sorted by name.
 pub static SPECIFICATIONS: &[SpecificationRow] = &[
     SpecificationRow {
         name: "bank",
-        description: "transfer, read of all balances: their sum stays the same; --initial TOTAL (that of the first read)",
+        description: "transfer, read of all balances: the total is constant; --initial TOTAL (default: from the first read)",
         functions: &["read", "transfer"],
         check: bank::check,
     },
     SpecificationRow {
         name: "causal-reverse",
-        description: "write, read of all values: a read that shows a value shows all that was written before it",
+        description: "write, read of all values: a read that sees a write also sees all earlier writes",
         functions: &[],
         check: causal_reverse::check,
     },
     SpecificationRow {
         name: "kafka",
-        description: "logs of records: txn, send, poll, assign, subscribe; nothing is lost, skipped or comes twice",
+        description: "logs of records: txn, send, poll, assign, subscribe; no record is lost, skipped or duplicated",
         functions: &[],
         check: kafka::check,
     },
@@ -63,43 +66,43 @@ pub static SPECIFICATIONS: &[SpecificationRow] = &[
     },
     SpecificationRow {
         name: "monotonic-ids",
-        description: "generate: each identifier is greater than those that were generated before",
+        description: "generate: IDs increase in real-time order",
         functions: &[],
         check: ids::check_order,
     },
     SpecificationRow {
         name: "record-append",
-        description: "append, read of all records: none is lost; some may come twice, or with nil between them, as in GFS",
+        description: "append, read of all records: none is lost; duplicates and nil padding are allowed, as in GFS",
         functions: &[],
         check: set_full::check_file,
     },
     SpecificationRow {
         name: "set-full",
-        description: "add, read of all elements: no element is lost for good; --initial ELEMENTS ([])",
+        description: "add, read of all elements: no element is permanently lost; --initial ELEMENTS ([])",
         functions: &[],
         check: set_full::check_set,
     },
     SpecificationRow {
         name: "total-queue",
-        description: "enqueue, dequeue until it is empty: what was put in comes out, in any order; --initial VALUES ([])",
+        description: "enqueue, dequeue until it is empty: every value is dequeued, in any order; --initial VALUES ([])",
         functions: &[],
         check: total_queue::check,
     },
     SpecificationRow {
         name: "unique-ids",
-        description: "generate: no identifier comes twice",
+        description: "generate: IDs are unique",
         functions: &["generate"],
         check: ids::check_uniqueness,
     },
     SpecificationRow {
         name: "write-skew",
-        description: "insert, if nothing is there: it succeeds once for each key (Jepsen's adya)",
+        description: "insert if absent: at most one succeeds per key (Jepsen's adya)",
         functions: &[],
         check: write_skew::check,
     },
 ];
 
-/// A checker of the table.
+/// A checker from [`SPECIFICATIONS`] with its initial value.
 #[derive(Clone, Debug)]
 pub struct Specification {
     row: &'static SpecificationRow,
@@ -107,22 +110,22 @@ pub struct Specification {
 }
 
 impl Specification {
-    /// The one with this name, if there is one.
+    /// Returns the checker called `name`, if any.
     #[must_use]
     pub fn named(name: &str, initial: &Initial) -> Option<Specification> {
         let row = SPECIFICATIONS.iter().find(|row| row.name == name)?;
         Some(Specification { row, initial: initial.clone() })
     }
 
-    /// The name of the one that a history with these functions can only mean. The functions are in order.
+    /// Returns the name of the checker that the sorted `functions` identify, if any.
     #[must_use]
     pub fn meant_by(functions: &[String]) -> Option<&'static str> {
         let is_meant = |row: &&SpecificationRow| !functions.is_empty() && row.functions == functions;
         SPECIFICATIONS.iter().find(is_meant).map(|row| row.name)
     }
 
-    /// The name of the one whose operations have such arguments, mostly steps as in `[[:send 0 5]]`. Models of single objects would take them for
-    /// values.
+    /// Returns the name of the checker that the shape of the arguments identifies, e.g. `kafka` for `[[:send
+    /// 0 5]]`. Single-object models would mistake such arguments for values.
     #[must_use]
     pub fn shown_by(operations: &[Operation<'_>]) -> Option<&'static str> {
         let is_row = |pair: &[Value]| matches!(pair, [Value::Nil, _] | [_, Value::Nil]);
@@ -132,14 +135,14 @@ impl Specification {
             match (operation.f(), step, argument) {
                 ("txn" | "send" | "poll", Some("send" | "poll"), _) => Some("kafka"),
                 ("read", Some("r" | "read"), _) | ("write", Some("w" | "write"), _) => Some("long-fork"),
-                // With the key, or under it.
+                // The argument is `[key [a b]]` or `[a b]`.
                 ("insert", _, [_, pair]) if is_row(pair.as_sequence().unwrap_or(argument)) => {
                     Some("write-skew")
                 }
                 _ => None,
             }
         });
-        // A priority queue may hold such pairs, too.
+        // A priority queue can hold such pairs too.
         let has_only_insertions = || operations.iter().all(|operation| operation.f() == "insert");
         let shown = shown.filter(|name| *name != "write-skew" || has_only_insertions());
         shown.or_else(|| causal_reverse::is_shown_by(operations).then_some(causal_reverse::NAME))
@@ -166,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_in_order_of_names_and_no_model_has_one_of_them() {
+    fn names_are_sorted_and_distinct_from_the_models() {
         assert!(SPECIFICATIONS.is_sorted_by(|a, b| a.name < b.name));
         let models = crate::models::MODELS.iter().map(|entry| entry.name);
         assert_eq!(models.filter(|name| SPECIFICATIONS.iter().any(|row| row.name == *name)).count(), 0);

@@ -1,22 +1,25 @@
-//! A set that only grows: whether each element stays in it, and when it shows. Jepsen's `set-full`, and with one read at the end its `set`.
+//! Jepsen's `set-full` checker for a grow-only set: whether each element is retained, and when it becomes
+//! visible. With a single final read, it is Jepsen's `set`.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `add v` | `ok` | `v` must show from some time on |
-//! | `add v` | `info` | the same if any read shows it |
-//! | `read` | `ok [v …]` | the elements that were there |
+//! | `add v` | `ok` | `v` must eventually be visible |
+//! | `add v` | `info` | the same, if any read returns `v` |
+//! | `read` | `ok [v …]` | the elements of the set |
 //!
-//! An element is *known* once its `add` or a read with it has ended. A read that begins later must show it. It is
+//! An element is *known* once its `add`, or a read that contains it, has completed. Reads invoked later
+//! should contain it. The element is
 //!
-//! - *lost*, a violation, if the last reads do not show it;
-//! - *stale* if a read did not show it, but later ones did: counted, with the time that it took;
-//! - *never read* if no read began after it was known.
+//! - *lost*, a violation, if the final reads miss it;
+//! - *stale* if a read missed it but later ones contain it; the statistics report the count and the delay;
+//! - *never read* if no read was invoked after it became known.
 //!
-//! What was there at first is known from the beginning. Elements that no operation had begun to add, and elements that a read has twice, are
-//! violations too. O(all elements of all reads).
+//! Initial elements are known from the start. It is also a violation if a read contains an element twice, or
+//! one whose `add` had not been invoked. O(total size of all reads).
 //!
-//! `record-append` is the same for files to which clients `append` records, as in GFS: a record may be there several times, with padding (nil)
-//! between the records (Ghemawat, Gobioff and Leung, "The Google file system", SOSP 2003, section 3.3).
+//! `record-append` is the same checker for files to which clients `append` records, as in GFS: records may be
+//! duplicated and separated by padding (nil). See Ghemawat, Gobioff and Leung, "The Google file system", SOSP
+//! 2003, section 3.3.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -26,13 +29,13 @@ use crate::check::CheckError;
 use crate::linearizable::Initial;
 use crate::models::{elements, unknown_function, wrong_initial, wrong_result};
 
-/// What elements are added to.
+/// The variant of the checker.
 #[derive(Clone, Copy)]
 struct Collection {
     name: &'static str,
-    /// The function that adds.
+    /// The name of the function that adds an element.
     add: &'static str,
-    /// Whether a read may show an element twice, and padding.
+    /// Whether reads may contain duplicates and padding.
     may_repeat: bool,
 }
 
@@ -41,24 +44,23 @@ const FILE: Collection = Collection { name: "record-append", add: "append", may_
 
 struct Element<'o, 'h> {
     value: &'h Value,
-    /// When somebody first began to add it.
+    /// The invocation of its first `add`.
     began: u64,
-    /// The operation that added it; none of what was there at first.
+    /// The operation that added it; `None` for an initial element.
     added: Option<&'o Operation<'h>>,
-    /// The first moment at which it is known, and the time.
+    /// When it became known: the position in the history, and the time in nanoseconds.
     known: Option<(u64, u64)>,
-    /// The last reads with it and without it, by invocation; without it only if it was known.
+    /// The last read, by invocation, that contains it, and the last that misses it after it became known.
     present: Option<&'o Operation<'h>>,
     absent: Option<&'o Operation<'h>>,
 }
 
-/// The first moment after an operation that succeeded, and the time.
+/// Returns the position just after a successful operation, and its completion time.
 fn end(operation: &Operation<'_>) -> Option<(u64, u64)> {
     let Completion::Ok { time_ns, .. } = operation.completion() else { return None };
     operation.completed_at().map(|moment| (moment + 1, time_ns))
 }
 
-/// Looks for elements of a set that are lost.
 pub(super) fn check_set(
     operations: &[Operation<'_>],
     initial: &Initial,
@@ -67,7 +69,6 @@ pub(super) fn check_set(
     check(SET, operations, initial, findings)
 }
 
-/// Looks for records of a file that are lost.
 pub(super) fn check_file(
     operations: &[Operation<'_>],
     initial: &Initial,
@@ -85,13 +86,13 @@ fn check(
     let Collection { name, add, .. } = collection;
     let held = initial.of(None);
     let initial = elements(&held).ok_or_else(|| wrong_initial(name, "elements, such as [1 2]", &held))?;
-    let (mut found, mut numbers) = (Vec::new(), FxHashMap::default());
+    let (mut states, mut numbers) = (Vec::new(), FxHashMap::default());
     let element =
         |value, began, added, known| Element { value, began, added, known, present: None, absent: None };
     for value in initial {
         numbers.entry(value).or_insert_with(|| {
-            found.push(element(value, 0, None, Some((0, 0))));
-            found.len() - 1
+            states.push(element(value, 0, None, Some((0, 0))));
+            states.len() - 1
         });
     }
     let mut reads = Vec::new();
@@ -100,77 +101,78 @@ fn check(
             (f, Completion::Fail { .. }) if f == add => {}
             (f, _) if f == add => {
                 let (value, began, known) = (operation.value(), operation.invoked_at(), end(operation));
-                let number = *numbers.entry(value).or_insert(found.len());
-                if number == found.len() {
-                    found.push(element(value, began, Some(operation), known));
-                } else if found[number].known.is_none_or(|first| known.is_some_and(|known| known < first)) {
-                    // Of several attempts, the one that succeeded first.
-                    (found[number].added, found[number].known) = (Some(operation), known);
+                let number = *numbers.entry(value).or_insert(states.len());
+                if number == states.len() {
+                    states.push(element(value, began, Some(operation), known));
+                } else if states[number].known.is_none_or(|first| known.is_some_and(|known| known < first)) {
+                    // Keep the attempt that succeeded first.
+                    (states[number].added, states[number].known) = (Some(operation), known);
                 }
             }
             ("read", Completion::Ok { value, .. }) if !value.is_nil() => {
-                let shown = elements(value)
-                    .ok_or_else(|| wrong_result(name, operation, "the elements that were there", value))?;
-                reads.push((operation, shown));
+                let result = elements(value)
+                    .ok_or_else(|| wrong_result(name, operation, "a collection of elements", value))?;
+                reads.push((operation, result));
             }
             ("read", _) => {}
             _ => return Err(unknown_function(name, operation, &format!("{add}, read")).into()),
         }
     }
-    look_at_elements(collection, &reads, &numbers, &mut found, findings);
-    find_last_reads(&mut reads, &numbers, &mut found);
-    check_operations(&found, findings);
+    scan_reads(collection, &reads, &numbers, &mut states, findings);
+    find_last_reads(&mut reads, &numbers, &mut states);
+    classify(&states, findings);
     Ok(())
 }
 
-/// A read with the elements that it shows.
+/// A read and its result.
 type Read<'o, 'h> = (&'o Operation<'h>, &'h [Value]);
 
-/// Finds out when elements became known, and which are twice in a read or come out of nowhere.
-fn look_at_elements(
+/// Computes when each element became known. Reports `duplicated` and `unexpected`.
+fn scan_reads(
     Collection { may_repeat, .. }: Collection,
     reads: &[Read<'_, '_>],
     numbers: &FxHashMap<&Value, usize>,
-    found: &mut [Element<'_, '_>],
+    states: &mut [Element<'_, '_>],
     findings: &mut Findings,
 ) {
-    let mut shown_by = vec![usize::MAX; found.len()];
-    for (number, (read, shown)) in reads.iter().enumerate() {
-        findings.observe(shown.len());
-        for value in shown.iter().filter(|value| !(may_repeat && value.is_nil())) {
-            let had_begun = |element: &&usize| Some(found[**element].began) <= read.completed_at();
+    let mut returned_by = vec![usize::MAX; states.len()];
+    for (number, (read, result)) in reads.iter().enumerate() {
+        findings.observe(result.len());
+        for value in result.iter().filter(|value| !(may_repeat && value.is_nil())) {
+            let had_begun = |element: &&usize| Some(states[**element].began) <= read.completed_at();
             let Some(&element) = numbers.get(value).filter(had_begun) else {
-                let what = format!("a read showed {value}, which no operation had added");
-                findings.add("unexpected", &[read], &what);
+                let message = format!("a read returned {value}, which had not been added");
+                findings.add("unexpected", &[read], &message);
                 continue;
             };
-            if std::mem::replace(&mut shown_by[element], number) == number && !may_repeat {
-                findings.add("duplicated", &[read], &format!("a read showed {value} twice"));
+            if std::mem::replace(&mut returned_by[element], number) == number && !may_repeat {
+                findings.add("duplicated", &[read], &format!("a read returned {value} twice"));
             }
-            let known = &mut found[element].known;
+            let known = &mut states[element].known;
             *known = [*known, end(read)].into_iter().flatten().min();
         }
     }
 }
 
-/// Finds the last reads with and without each element, from the last read backwards. An element is looked at until a read misses it.
+/// Finds the last reads with and without each element, scanning backwards. An element is tracked until a read
+/// misses it.
 fn find_last_reads<'o, 'h>(
     reads: &mut [Read<'o, 'h>],
     numbers: &FxHashMap<&Value, usize>,
-    found: &mut [Element<'o, 'h>],
+    states: &mut [Element<'o, 'h>],
 ) {
     reads.sort_by_key(|(read, _)| std::cmp::Reverse(read.invoked_at()));
-    let mut open: Vec<usize> = (0..found.len()).collect();
-    let mut shown_by = vec![usize::MAX; found.len()];
-    for (number, (read, shown)) in reads.iter().enumerate() {
-        for element in shown.iter().filter_map(|value| numbers.get(value)) {
-            shown_by[*element] = number;
-            found[*element].present.get_or_insert(*read);
+    let mut open: Vec<usize> = (0..states.len()).collect();
+    let mut returned_by = vec![usize::MAX; states.len()];
+    for (number, (read, result)) in reads.iter().enumerate() {
+        for element in result.iter().filter_map(|value| numbers.get(value)) {
+            returned_by[*element] = number;
+            states[*element].present.get_or_insert(*read);
         }
         open.retain(|&element| {
-            let Element { known, absent, .. } = &mut found[element];
+            let Element { known, absent, .. } = &mut states[element];
             let is_known = known.is_some_and(|(moment, _)| moment <= read.invoked_at());
-            if is_known && shown_by[element] != number {
+            if is_known && returned_by[element] != number {
                 *absent = Some(*read);
             }
             is_known && absent.is_none()
@@ -178,19 +180,19 @@ fn find_last_reads<'o, 'h>(
     }
 }
 
-/// Says of each element whether it is lost, stale, stable or was never read.
-fn check_operations(found: &[Element<'_, '_>], findings: &mut Findings) {
+/// Classifies each element as lost, stale, stable or never read.
+fn classify(states: &[Element<'_, '_>], findings: &mut Findings) {
     let (mut stable, mut stale, mut never_read) = (0, 0, 0);
     let mut latencies_ns = Vec::new();
-    for Element { value, added, known, present, absent, .. } in found {
+    for Element { value, added, known, present, absent, .. } in states {
         let Some((_, known_ns)) = known else { continue };
         let began = |read: &Option<&Operation<'_>>| read.map(|read| read.invoked_at());
         match absent {
             Some(missed_by) if began(present) < began(absent) => {
-                let was = if added.is_some() { "was added" } else { "was there at first" };
-                let what = format!("{value} {was}, and the last reads did not show it");
+                let was = if added.is_some() { "was added" } else { "was in the initial state" };
+                let message = format!("{value} {was}, but is missing from the final reads");
                 let operations: Vec<&Operation<'_>> = added.iter().chain([missed_by]).copied().collect();
-                findings.add("lost", &operations, &what);
+                findings.add("lost", &operations, &message);
             }
             Some(missed_by) => {
                 stale += 1;

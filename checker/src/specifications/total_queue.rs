@@ -1,10 +1,11 @@
-//! A queue that is empty at the end: what was put in has come out, in any order. Jepsen's `total-queue`.
+//! Jepsen's `total-queue` checker: every enqueued value is eventually dequeued, in any order.
 //!
-//! The operations are those of the model `queue`. A value that comes out twice is counted, but is not a violation: many queues
-//! deliver at least once. A `dequeue` of unknown outcome may have taken any value, so only if more values are missing than there
-//! are such operations, some are lost.
+//! The operations are those of the `queue` model. Duplicates are counted but allowed, since many queues
+//! deliver at least once. An indeterminate `dequeue` may have removed any value, so values are reported as
+//! lost only if more are missing than there are such dequeues.
 //!
-//! Whether the queue was empty at the end, the history does not say: without that, all that is still in it looks lost.
+//! The test must drain the queue. The history does not record whether it did, so values left in the queue
+//! count as lost.
 
 use labrys_history::{Operation, Value};
 use rustc_hash::FxHashMap;
@@ -17,21 +18,21 @@ use crate::models::{ContainerCall, ModelChoiceError, Queue, elements, wrong_init
 
 const NAME: &str = "total-queue";
 
-/// How often a value was put in and came out.
+/// How often a value was enqueued and dequeued.
 #[derive(Default)]
 struct Counts<'o, 'h> {
-    /// Times that it was put in for certain, and perhaps.
+    /// The numbers of successful and of indeterminate enqueues.
     enqueued: usize,
-    perhaps: usize,
+    maybe_enqueued: usize,
     dequeued: usize,
-    /// When somebody first began to put it in, and when it had first come out.
-    put_in_at: Option<u64>,
-    out_at: Option<u64>,
-    /// The last operation with it.
+    /// The invocation of its first enqueue, and the completion of its first dequeue.
+    first_enqueue: Option<u64>,
+    first_dequeue: Option<u64>,
+    /// The last operation on the value.
     last: Option<&'o Operation<'h>>,
 }
 
-/// All values, in the order in which they come.
+/// All values, in order of appearance.
 #[derive(Default)]
 struct Values<'o, 'h> {
     numbers: FxHashMap<Value, usize>,
@@ -39,15 +40,15 @@ struct Values<'o, 'h> {
 }
 
 impl<'o, 'h> Values<'o, 'h> {
-    /// What the queue held at first. It counts as put in before the first operation.
-    fn at_first(initial: &Value) -> Result<Values<'o, 'h>, ModelChoiceError> {
+    /// Creates the counts for the initial contents, which count as enqueued before the first operation.
+    fn with_initial(initial: &Value) -> Result<Values<'o, 'h>, ModelChoiceError> {
         let initial =
             elements(initial).ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", initial))?;
         let mut values = Values::default();
         for value in initial {
             let counts = values.counts_of(value.clone());
             counts.enqueued += 1;
-            counts.put_in_at = Some(0);
+            counts.first_enqueue = Some(0);
         }
         Ok(values)
     }
@@ -61,18 +62,17 @@ impl<'o, 'h> Values<'o, 'h> {
     }
 }
 
-/// Compares what was put in with what came out.
 pub(super) fn check(
     operations: &[Operation<'_>],
     initial: &Initial,
     findings: &mut Findings,
 ) -> Result<(), CheckError> {
     let queue = Queue::default();
-    let mut values = Values::at_first(&initial.of(None))?;
+    let mut values = Values::with_initial(&initial.of(None))?;
     let mut unknown = 0;
     for operation in operations {
         let Some((is_known, call)) = queue.meaning(operation)?.call() else { continue };
-        let (value, is_put_in) = match call {
+        let (value, is_enqueue) = match call {
             ContainerCall::Insert(value) => (value, true),
             ContainerCall::Remove(value) => (value, false),
             ContainerCall::RemoveAny => {
@@ -83,14 +83,14 @@ pub(super) fn check(
         };
         let counts = values.counts_of(value);
         counts.last = Some(operation);
-        if is_put_in {
-            counts.put_in_at.get_or_insert(operation.invoked_at());
+        if is_enqueue {
+            counts.first_enqueue.get_or_insert(operation.invoked_at());
         } else {
-            counts.out_at = counts.out_at.into_iter().chain(operation.completed_at()).min();
+            counts.first_dequeue = counts.first_dequeue.into_iter().chain(operation.completed_at()).min();
         }
-        match (is_put_in, is_known) {
+        match (is_enqueue, is_known) {
             (true, true) => counts.enqueued += 1,
-            (true, false) => counts.perhaps += 1,
+            (true, false) => counts.maybe_enqueued += 1,
             (false, _) => counts.dequeued += 1,
         }
     }
@@ -101,14 +101,14 @@ pub(super) fn check(
     for (value, counts) in &values {
         let last: Vec<&Operation<'_>> = counts.last.into_iter().collect();
         findings.observe(counts.dequeued);
-        let put_in = counts.enqueued + counts.perhaps;
-        if put_in == 0 || counts.out_at.is_some_and(|out_at| Some(out_at) < counts.put_in_at) {
-            let when = if put_in == 0 { "but was never put in" } else { "before it was put in" };
-            findings.add("unexpected", &last, &format!("{value} came out of the queue, {when}"));
-        } else if counts.dequeued > put_in {
-            findings.count("duplicated", counts.dequeued - put_in);
+        let attempts = counts.enqueued + counts.maybe_enqueued;
+        if attempts == 0 || counts.first_dequeue.is_some_and(|first_dequeue| Some(first_dequeue) < counts.first_enqueue) {
+            let when = if attempts == 0 { "but never enqueued" } else { "before it was enqueued" };
+            findings.add("unexpected", &last, &format!("{value} was dequeued {when}"));
+        } else if counts.dequeued > attempts {
+            findings.count("duplicated", counts.dequeued - attempts);
         } else if counts.dequeued < counts.enqueued && missing > unknown {
-            findings.add("lost", &last, &format!("{value} was in the queue and never came out"));
+            findings.add("lost", &last, &format!("{value} was enqueued but never dequeued"));
         } else if counts.dequeued > counts.enqueued {
             findings.count("recovered", counts.dequeued - counts.enqueued);
         }

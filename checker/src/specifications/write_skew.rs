@@ -1,10 +1,10 @@
-//! Two transactions each insert a row if the other one's row is missing: only one of them may succeed. If both do, that is write skew on a
-//! predicate (G2). Jepsen's `adya`.
+//! The `write-skew` checker (Jepsen's `adya`). Two transactions each insert a row if the other's row is
+//! absent, so at most one may succeed. If both do, that is write skew on a predicate (G2).
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `insert [k [a b]]`, or `insert [a b]` under the key `k` or none | `ok` | nothing was there for `k`, and a row was inserted |
-//! | `insert` | `fail`, `info` | nothing: no client knows of a row |
+//! | `insert [k [a b]]`, or `insert [a b]` with or without the key `k` | `ok` | `k` had no row, and one was inserted |
+//! | `insert` | `fail`, `info` | ignored |
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
@@ -14,7 +14,7 @@ use crate::check::CheckError;
 use crate::linearizable::Initial;
 use crate::models::unknown_function;
 
-/// Looks for keys with more than one insertion.
+/// Reports keys with more than one successful insert.
 pub(super) fn check(
     operations: &[Operation<'_>],
     _: &Initial,
@@ -35,8 +35,8 @@ pub(super) fn check(
             (None, _) => &Value::Nil,
         };
         if let Some(first) = inserted.insert(key, operation) {
-            let what = "two transactions inserted a row, each because no other one had";
-            findings.add("write-skew", &[first, operation], what);
+            let message = "two transactions each saw no row and inserted one";
+            findings.add("write-skew", &[first, operation], message);
         }
     }
     Ok(())

@@ -188,7 +188,7 @@ mod tests {
                 clients: 2 + number % 9,
                 keys: 1 + number % 4,
                 crashed_per_mille: 100,
-                violation_at_per_cent: None,
+                violation_at_percent: None,
             };
             let history = recipe.history(Seed(number as u64)).unwrap();
             let (data, initial) = (DataModel::RwRegister, Initial::Value(Value::Nil));

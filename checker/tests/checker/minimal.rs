@@ -159,7 +159,7 @@ fn a_wrong_read_of_a_set_is_explained_without_most_changes_of_its_members() {
         clients: 5,
         keys: 1,
         crashed_per_mille: 0,
-        violation_at_per_cent: Some(90),
+        violation_at_percent: Some(90),
     };
     let history = recipe.history(Seed(1)).unwrap();
     let verdict = check(&history, &CheckConfig::linearizable("set", None).unwrap()).unwrap();

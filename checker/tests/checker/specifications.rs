@@ -1,6 +1,8 @@
-//! Specifications of Jepsen's workloads: a history for each violation, and those that several clients make by chance, compared with the definitions.
+//! Tests of the workload checkers: one history for each anomaly, and random concurrent histories compared
+//! with the definitions.
 //!
-//! A history is a list of operations `PROCESS FUNCTION ARGUMENT → RESULT`, one after the other. The result is a value, or `ok`, `fail` or `info`.
+//! A history is written as sequential operations `PROCESS FUNCTION ARGUMENT → RESULT`. The result is a value,
+//! `ok`, `fail` or `info`.
 
 use std::path::Path;
 
@@ -16,7 +18,7 @@ use rand::Rng as _;
 
 use crate::support::histories;
 
-/// An operation with the times of its ends.
+/// An operation with its invocation and completion times.
 struct Op {
     process: u64,
     f: String,
@@ -60,7 +62,8 @@ fn check_operations(name: &str, initial: impl Into<Initial>, ops: &[Op]) -> Chec
     check(&history, &config).unwrap_or_else(|error| panic!("{error}")).checks.remove(0)
 }
 
-/// Fails unless these are the violations, each with its number: `1 lost, 2 unexpected`. None: the history is valid.
+/// Asserts that the checker reports exactly `violations`, e.g. `1 lost, 2 unexpected`. An empty string means
+/// valid.
 fn assert_found(name: &str, text: &str, violations: &str) {
     let verdict = check_operations(name, None, &parse(text));
     assert_eq!(verdict.checker, name);
@@ -73,7 +76,7 @@ fn assert_found(name: &str, text: &str, violations: &str) {
 }
 
 #[test]
-fn balances_have_one_sum() {
+fn bank_total_is_constant() {
     let reads = "0 read → {0 100, 1 0}\n 1 transfer {:from 0, :to 1, :amount 5} → ok";
     assert_found("bank", &format!("{reads}\n 0 read → {{0 95, 1 5}}"), "");
     assert_found("bank", &format!("{reads}\n 0 read → {{0 95, 1 0}}"), "1 wrong-total");
@@ -82,12 +85,12 @@ fn balances_have_one_sum() {
 }
 
 #[test]
-fn a_value_shows_with_all_that_were_written_before() {
+fn causal_reverse_requires_all_earlier_writes() {
     let writes = "0 write 1 → ok\n 1 write 2 → ok";
     assert_found("causal-reverse", &format!("{writes}\n 2 read → [1]\n 2 read → [1 2]"), "");
     assert_found("causal-reverse", &format!("{writes}\n 2 read → [2]"), "1 missing");
     assert_found("causal-reverse", "0 write 1 → info\n 1 write 2 → ok\n 2 read → [2]", "");
-    // 7 was there at first.
+    // 7 is an initial value.
     assert_found("causal-reverse", &format!("{writes}\n 2 read → [1 2 7]"), "");
     assert_found("causal-reverse", "0 write 1 → ok\n 1 write 2 → fail\n 2 read → [1 2]", "1 unexpected");
     assert_found("causal-reverse", &format!("2 read → [1]\n {writes}"), "1 unexpected");
@@ -95,7 +98,7 @@ fn a_value_shows_with_all_that_were_written_before() {
 
 #[test]
 #[should_panic(expected = "written only once")]
-fn a_value_that_is_written_twice_has_no_place_in_the_order() {
+fn causal_reverse_rejects_duplicate_writes() {
     check_operations("causal-reverse", None, &parse("0 write 1 → info\n 1 write 2 → ok\n 2 write 1 → ok"));
 }
 
@@ -115,7 +118,7 @@ fn elements_stay_in_a_set() {
 }
 
 #[test]
-fn records_stay_in_a_file_perhaps_several_times() {
+fn record_append_allows_duplicates_but_no_losses() {
     let appends = "0 append 1 → ok\n 0 append 2 → ok";
     assert_found("record-append", &format!("{appends}\n 1 read → [1 nil 2 1]"), "");
     assert_found("record-append", &format!("{appends}\n 1 read → [1 nil 1]"), "1 lost");
@@ -123,7 +126,7 @@ fn records_stay_in_a_file_perhaps_several_times() {
 }
 
 #[test]
-fn what_was_put_into_a_queue_comes_out() {
+fn total_queue_requires_every_value_to_be_dequeued() {
     let values = "0 enqueue 1 → ok\n 0 enqueue 2 → ok\n 0 enqueue 3 → info";
     assert_found("total-queue", &format!("{values}\n 1 dequeue → 2\n 1 dequeue → 1\n 1 dequeue → 1"), "");
     assert_found("total-queue", &format!("{values}\n 1 dequeue → 2"), "1 lost");
@@ -142,7 +145,7 @@ fn what_was_put_into_a_queue_comes_out() {
 }
 
 #[test]
-fn identifiers_are_unique_or_grow() {
+fn ids_are_unique_or_monotonic() {
     let ids = "0 generate → 5\n 1 generate → 7\n 0 generate → 6";
     assert_found("unique-ids", ids, "");
     assert_found("unique-ids", &format!("{ids}\n 1 generate → 5"), "1 duplicated");
@@ -152,7 +155,7 @@ fn identifiers_are_unique_or_grow() {
 }
 
 #[test]
-fn two_reads_do_not_show_the_writes_in_two_orders() {
+fn reads_that_disagree_on_the_write_order_are_a_long_fork() {
     let first = "0 txn [[:r 0 nil] [:r 1 nil]] → [[:r 0 1] [:r 1 nil]]";
     assert_found("long-fork", &format!("{first}\n 1 txn [] → [[:r 1 1] [:r 0 1]]"), "");
     assert_found("long-fork", &format!("{first}\n 1 txn [] → [[:r 1 1] [:r 0 nil]]"), "1 long-fork");
@@ -171,11 +174,11 @@ fn reads_of_different_keys_can_show_a_fork_too() {
     let circle = format!("{first}\n {second}\n 2 txn [] → [[:r 2 1] [:r 0 nil]]");
     assert_found("long-fork", &circle, "1 long-fork");
     let reason = check_operations("long-fork", None, &parse(&circle)).reason;
-    assert!(reason.contains("key 1 with a value and key 2 without one"), "{reason}");
+    assert!(reason.contains("the write to key 1 but not the write to key 2"), "{reason}");
 }
 
 #[test]
-fn only_one_of_two_insertions_that_exclude_each_other_succeeds() {
+fn two_successful_inserts_on_one_key_are_write_skew() {
     assert_found("write-skew", "0 insert [9 [1 nil]] → ok\n 1 insert [9 [nil 2]] → fail", "");
     assert_found("write-skew", "0 insert [9 [1 nil]] → ok\n 1 insert [9 [nil 2]] → ok", "1 write-skew");
     assert_found("write-skew", "0 insert [8 [1 nil]] → ok\n 1 insert [9 [nil 2]] → ok", "");
@@ -214,7 +217,7 @@ fn a_record_is_polled_after_it_was_sent() {
     assert_found("kafka", early, "1 unexpected");
     let unknown = check_operations("kafka", Initial::Unknown, &parse(early));
     assert_eq!(unknown.validity, Validity::Invalid, "it got its offset when it was sent: {unknown:#?}");
-    // The first poll that began is not the first that ended.
+    // The poll that is invoked first completes last.
     let mut ops = parse(&format!("2 poll [[:poll]] → [[:poll {{0 [[0 5]]}}]]\n {early}"));
     ops[0].completed = 9;
     let verdict = check_operations("kafka", None, &ops);
@@ -222,7 +225,7 @@ fn a_record_is_polled_after_it_was_sent() {
 }
 
 #[test]
-fn a_record_that_was_never_sent_may_have_been_there_before_all_that_were_sent() {
+fn an_unsent_record_may_be_initial_only_before_the_first_send() {
     let checked = |records: &str| {
         let sent = "0 send [[:send 0 5]] → [[:send 0 [3 5]]]";
         let ops = parse(&format!("{sent}\n 1 poll [[:poll]] → [[:poll {{0 {records}}}]]"));
@@ -234,14 +237,14 @@ fn a_record_that_was_never_sent_may_have_been_there_before_all_that_were_sent() 
 }
 
 #[test]
-fn transactions_do_not_poll_what_is_not_committed() {
+fn transactions_do_not_poll_uncommitted_records() {
     let own = "0 txn [[:send 0 5] [:poll]] → [[:send 0 [0 5]] [:poll {0 [[0 5]]}]]";
     assert_found("kafka", own, "1 precommitted-read");
     let mut ops = parse(
         "0 txn [[:send 0 5] [:poll]] → [[:send 0 [0 5]] [:poll {1 [[0 6]]}]]
          1 txn [[:send 1 6] [:poll]] → [[:send 1 [0 6]] [:poll {0 [[0 5]]}]]",
     );
-    // At the same time.
+    // Make them concurrent.
     ops[1].invoked = ops[0].invoked;
     let verdict = check_operations("kafka", None, &ops);
     assert!(verdict.reason.starts_with("1 G1c: "), "{verdict:#?}");
@@ -258,7 +261,7 @@ fn records_at_the_end_of_a_log_that_were_never_polled_may_be_lost() {
 }
 
 #[test]
-fn arguments_show_which_specification_is_meant() {
+fn the_checker_is_detected_from_the_arguments() {
     let shown_by = |text: &str| {
         let text = format!("{{:process 0, :type :invoke, {text}}}\n{{:process 0, :type :ok, {text}}}");
         let report = read_bytes(text.as_bytes(), Path::new("history.edn"), ReadOptions::default());
@@ -270,22 +273,22 @@ fn arguments_show_which_specification_is_meant() {
     for other in [":f :txn, :value [[:r 0 nil]]", ":f :write, :value [1 2]", ":f :insert, :value 7"] {
         assert_eq!(shown_by(other), None, "{other}");
     }
-    // Our own workload has the key beside the pair.
+    // Our own workload stores the key in the event.
     let pair = Value::vector(vec![Value::Int(1), Value::Nil]);
     let mut insertion = Event::new(0, 0, Process::Client(0), EventKind::Invoke, "insert", pair);
     insertion.key = Some(Value::Int(9));
     let history = History::from_validated(vec![insertion]);
     assert_eq!(Specification::shown_by(&history.operations()), Some("write-skew"));
-    // A priority queue may hold such pairs, too.
+    // A priority queue can hold such pairs too.
     let mut events = history.into_events();
     events.push(Event::new(1, 1, Process::Client(1), EventKind::Invoke, "remove-min", Value::Nil));
     assert_eq!(Specification::shown_by(&History::from_validated(events).operations()), None);
 }
 
-/// What a process calls: function, argument and result.
+/// Generates a process's function, argument and result.
 type Call = fn(&mut Rng, u64) -> (&'static str, Value, Value);
 
-/// Operations of some clients at the same time.
+/// Returns random concurrent operations.
 fn random(rng: &mut Rng, call: Call) -> Vec<Op> {
     let number = rng.random_range(2..9);
     let operation = |process| {
@@ -298,13 +301,13 @@ fn random(rng: &mut Rng, call: Call) -> Vec<Op> {
     (0..number).map(operation).collect()
 }
 
-/// A few of the numbers from 0 on, as a list.
-fn some(rng: &mut Rng, numbers: i64) -> Value {
+/// Returns a random subset of `0..numbers`.
+fn random_subset(rng: &mut Rng, numbers: i64) -> Value {
     let chosen: Vec<Value> = (0..numbers).filter(|_| rng.random_bool(0.6)).map(Value::Int).collect();
     Value::vector(chosen)
 }
 
-fn shows(read: &Op, value: &Value) -> bool {
+fn contains(read: &Op, value: &Value) -> bool {
     read.f == "read" && read.result.as_sequence().is_some_and(|values| values.contains(value))
 }
 
@@ -322,20 +325,20 @@ fn compare(name: &str, initial: Option<&Value>, call: Call, is_violated: fn(&[Op
 }
 
 #[test]
-fn random_sets_lose_what_the_definition_says() {
+fn set_full_matches_its_definition() {
     let call = |rng: &mut Rng, process: u64| match process {
         0..3 => {
             let value = Value::Int(rng.random_range(0..2));
             ("add", value.clone(), value)
         }
-        _ => ("read", Value::Nil, some(rng, 3)),
+        _ => ("read", Value::Nil, random_subset(rng, 3)),
     };
-    // 2 is there at first.
+    // 2 is an initial element.
     compare("set-full", Some(&Value::vector([Value::Int(2)])), call, |ops| {
         (0..3).map(Value::Int).any(|value| {
             let adds = ops.iter().filter(|op| op.f == "add" && op.argument == value);
             let reads = ops.iter().filter(|op| op.f == "read");
-            let (with, without): (Vec<&Op>, Vec<&Op>) = reads.partition(|read| shows(read, &value));
+            let (with, without): (Vec<&Op>, Vec<&Op>) = reads.partition(|read| contains(read, &value));
             let (began, known) = if value == Value::Int(2) {
                 (Some(0), None)
             } else {
@@ -351,7 +354,7 @@ fn random_sets_lose_what_the_definition_says() {
 }
 
 #[test]
-fn random_queues_lose_what_the_definition_says() {
+fn total_queue_matches_its_definition() {
     let call = |rng: &mut Rng, process: u64| {
         let value = Value::Int(rng.random_range(0..2));
         if process % 2 == 1 { ("enqueue", value.clone(), value) } else { ("dequeue", Value::Nil, value) }
@@ -367,25 +370,25 @@ fn random_queues_lose_what_the_definition_says() {
 }
 
 #[test]
-fn random_reads_miss_what_the_definition_says() {
+fn causal_reverse_matches_its_definition() {
     let call = |rng: &mut Rng, process: u64| match process {
         0..3 => ("write", Value::Int(process.cast_signed()), Value::Int(process.cast_signed())),
-        _ => ("read", Value::Nil, some(rng, 3)),
+        _ => ("read", Value::Nil, random_subset(rng, 3)),
     };
     compare("causal-reverse", None, call, |ops| {
         let is_before = |write: &Op, later: &Op| write.f == "write" && write.completed < later.invoked;
         ops.iter().filter(|op| op.f == "read").any(|read| {
-            let mut shown = ops.iter().filter(|op| op.f == "write" && shows(read, &op.argument));
+            let mut shown = ops.iter().filter(|op| op.f == "write" && contains(read, &op.argument));
             shown.any(|later| {
                 read.completed < later.invoked
-                    || ops.iter().any(|write| is_before(write, later) && !shows(read, &write.argument))
+                    || ops.iter().any(|write| is_before(write, later) && !contains(read, &write.argument))
             })
         })
     });
 }
 
 #[test]
-fn random_identifiers_are_reordered_as_the_definition_says() {
+fn monotonic_ids_matches_its_definition() {
     let call = |rng: &mut Rng, _: u64| ("generate", Value::Nil, Value::Int(rng.random_range(0..30)));
     compare("monotonic-ids", None, call, |ops| {
         let is_wrong = |one: &Op, other: &Op| match one.completed < other.invoked {
@@ -397,7 +400,7 @@ fn random_identifiers_are_reordered_as_the_definition_says() {
 }
 
 #[test]
-fn random_forks_are_reads_that_no_order_of_the_writes_explains() {
+fn long_fork_matches_its_definition() {
     let call = |rng: &mut Rng, _: u64| {
         let keys: Vec<i64> = (0..3).filter(|_| rng.random_bool(0.8)).collect();
         let step = |key: i64| {
@@ -408,7 +411,7 @@ fn random_forks_are_reads_that_no_order_of_the_writes_explains() {
     };
     compare("long-fork", None, call, |ops| {
         let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
-        // None if the key was not read.
+        // `None` if the key was not read.
         let has_value = |op: &Op, key: i64| {
             let steps = op.result.as_sequence().expect("steps");
             steps.iter().find_map(|step| match step.as_sequence() {
@@ -416,7 +419,7 @@ fn random_forks_are_reads_that_no_order_of_the_writes_explains() {
                 _ => None,
             })
         };
-        // The keys that were written first have values.
+        // The keys with values must be a prefix of the order.
         let explains = |order: &[i64; 3], op: &Op| {
             order.iter().filter_map(|key| has_value(op, *key)).is_sorted_by(|first, second| first >= second)
         };
@@ -435,7 +438,7 @@ fn histories_of_elle_cli_have_their_verdicts() {
         ("bank-tidb.edn", "bank", Validity::Invalid),
         ("long-fork.edn", "long-fork", Validity::Invalid),
         ("set.edn", "set-full", Validity::Valid),
-        // elle-cli does not take the keys out of the values [key value], and so it misses every element.
+        // elle-cli does not split the `[key value]` tuples, so it reports every element as lost.
         ("set_full.edn", "set-full", Validity::Valid),
         ("set_full.json", "set-full", Validity::Valid),
     ];

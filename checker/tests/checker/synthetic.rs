@@ -11,7 +11,7 @@ fn recipes(object: Object, keys: usize) -> Vec<Recipe> {
     let mut recipes = Vec::new();
     for clients in [1, 2, 4, 7] {
         for crashed_per_mille in [0, 20, 100] {
-            for violation_at_per_cent in [None, Some(50), Some(90)] {
+            for violation_at_percent in [None, Some(50), Some(90)] {
                 let operations = 150 + 100 * keys;
                 recipes.push(Recipe {
                     object,
@@ -19,7 +19,7 @@ fn recipes(object: Object, keys: usize) -> Vec<Recipe> {
                     clients,
                     keys,
                     crashed_per_mille,
-                    violation_at_per_cent,
+                    violation_at_percent,
                 });
             }
         }
@@ -40,7 +40,7 @@ fn assert_verdicts_as_made(model: &str, recipes: &[Recipe]) {
             let history = recipe.history(Seed(seed)).unwrap_or_else(|error| panic!("{recipe:?}: {error}"));
             let verdict = check(&history, &checkers_of(model)).unwrap();
             let expected =
-                if recipe.violation_at_per_cent.is_some() { Validity::Invalid } else { Validity::Valid };
+                if recipe.violation_at_percent.is_some() { Validity::Invalid } else { Validity::Valid };
             assert_eq!(verdict.validity, expected, "{recipe:?}, seed {seed}");
         }
     }

@@ -1,11 +1,10 @@
-//! The one seed of a run and its named sub-streams.
+//! The seed of a run and its named random streams.
 //!
-//! Every random choice that Labrys makes derives from one printed `u64`. Parts must not share one stream, or an
-//! additional draw in one of them would change all the others; so each part forks a stream of its own by name. The
-//! generator is ChaCha8, whose output is specified and therefore the same on every machine and in every version
-//! (`StdRng` and `SmallRng` promise neither).
+//! Every random choice in Labrys derives from one printed `u64`. Each component forks its own stream by name,
+//! so that an extra draw in one does not change the others. The generator is ChaCha8, whose output is
+//! specified and therefore stable across machines and versions; `StdRng` and `SmallRng` guarantee neither.
 //!
-//! What this crate is not: a source of entropy. Where a seed comes from is the command line's affair.
+//! This crate has no source of entropy. The command line chooses the seed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,19 +12,19 @@ use std::str::FromStr;
 use rand::SeedableRng;
 use serde::{Deserialize, Serialize};
 
-/// The random number generator of every deterministic part of Labrys.
+/// The random number generator of all deterministic components.
 pub type Rng = rand_chacha::ChaCha8Rng;
 
-/// A seed, or a sub-seed that was forked from one.
+/// A seed, or a sub-seed forked from one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Seed(pub u64);
 
 impl Seed {
-    /// The sub-seed of the part called `name`. Equal names give equal sub-seeds; different names give independent ones.
+    /// Returns the sub-seed for the component `name`. Different names give independent sub-seeds.
     ///
-    /// FNV-1a over the name, mixed with the seed by the finaliser of SplitMix64 (Steele, Lea and Flood, "Fast splittable
-    /// pseudorandom number generators", OOPSLA 2014). O(length of the name).
+    /// Hashes the name with FNV-1a and mixes it with the seed using the SplitMix64 finalizer (Steele, Lea and
+    /// Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014). O(length of the name).
     #[must_use]
     pub fn fork(self, name: &str) -> Seed {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
@@ -35,20 +34,20 @@ impl Seed {
         Seed(mix(self.0 ^ mix(hash)))
     }
 
-    /// The sub-seed number `index` of this one: for the n-th key, node or round.
+    /// Returns the sub-seed for the `index`-th key, node or round.
     #[must_use]
     pub fn fork_index(self, index: u64) -> Seed {
         Seed(mix(self.0 ^ mix(index.wrapping_add(0x9e37_79b9_7f4a_7c15))))
     }
 
-    /// A fresh generator at the start of this seed's stream.
+    /// Returns a generator at the start of this seed's stream.
     #[must_use]
     pub fn rng(self) -> Rng {
         Rng::seed_from_u64(self.0)
     }
 }
 
-/// The finaliser of SplitMix64: a bijection of `u64` in which every input bit changes every output bit half of the time.
+/// The SplitMix64 finalizer: a bijection in which each input bit flips each output bit with probability 1/2.
 fn mix(mut x: u64) -> u64 {
     x = x.wrapping_add(0x9e37_79b9_7f4a_7c15);
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -86,7 +85,7 @@ mod tests {
 
     #[test]
     fn the_stream_of_a_seed_never_changes_between_versions() {
-        // Recorded once: a change here breaks every committed seed of every user.
+        // Golden values: changing them invalidates every seed that users have recorded.
         let mut rng = Seed(42).fork("nemesis").rng();
         assert_eq!([rng.next_u64(), rng.next_u64()], [RECORDED_FIRST, RECORDED_SECOND]);
     }

@@ -1,4 +1,4 @@
-//! What clients call, what they are answered, and how both are written into events.
+//! Calls, their results, and their encoding as events.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +12,15 @@ pub(crate) const STEPS: usize = 4;
 /// A micro-operation of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// The word for it in a history.
+    /// The function name in the history.
     pub f: &'static str,
     pub key: usize,
-    /// None if it reads.
+    /// `None` for a read.
     pub written: Option<i64>,
 }
 
 impl Step {
-    /// The step as a history has it, with the value that it writes or has read.
+    /// Encodes the step with the value that it wrote or read.
     pub fn with(self, value: Value) -> Value {
         Value::vector([Value::keyword(self.f), Value::Int(self.key as i64), value])
     }
@@ -36,12 +36,12 @@ pub(crate) enum Function {
     Dequeue,
     Get,
     Put(i64),
-    /// To a text.
+    /// Appends to a string.
     AppendText(i64),
-    /// To a list.
+    /// Appends to a list.
     Append(i64),
     Send(i64),
-    /// From this offset on.
+    /// Polls from this offset.
     Poll(i64),
     Add(i64),
     Remove(i64),
@@ -50,7 +50,7 @@ pub(crate) enum Function {
 }
 
 impl Function {
-    /// The word for it in a history.
+    /// Returns the function name in the history.
     fn name(self) -> &'static str {
         match self {
             Function::Read => "read",
@@ -91,37 +91,37 @@ impl Function {
     }
 }
 
-/// The text that stands for a number: no two of them, one behind the other, can be read in two ways.
+/// Encodes a number as a string. Concatenations of such strings parse uniquely.
 pub(crate) fn text_of(number: i64) -> String {
     format!("x {number} y")
 }
 
-/// A call, as it is invoked.
+/// An invoked operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Call {
     pub function: Function,
     pub key: usize,
     pub fate: Fate,
-    /// How many operations were invoked before it, plus one: its name.
+    /// Its 1-based position in invocation order, which identifies it.
     pub number: usize,
 }
 
-/// What becomes of an operation.
+/// How an operation ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It takes effect, and its client hears of it.
+    /// It takes effect and completes.
     Completes,
-    /// It takes effect, and its client gives up.
+    /// It takes effect, and then the client times out.
     CrashesAfterEffect,
-    /// Its client gives up, and later it takes effect.
+    /// The client times out, and it takes effect later.
     CrashesBeforeEffect,
     /// It never takes effect.
     CrashesWithoutEffect,
 }
 
 impl Fate {
-    /// Of a thousand so many crash.
-    pub fn drawn(crashed_per_mille: u32, rng: &mut Rng) -> Fate {
+    /// Returns a random fate, which is a crash with probability `crashed_per_mille` / 1000.
+    pub fn random(crashed_per_mille: u32, rng: &mut Rng) -> Fate {
         if rng.random_range(0..1_000) >= crashed_per_mille {
             return Fate::Completes;
         }
@@ -133,66 +133,66 @@ impl Fate {
     }
 }
 
-/// What a client is answered.
+/// The response to a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
-    /// A write, a compare-and-set or an insertion is done.
+pub(crate) enum Response {
+    /// A write, compare-and-set or insert succeeded.
     Done,
-    /// A compare-and-set found something else.
-    Unequal,
-    /// This was read or taken out.
+    /// A compare-and-set failed its precondition.
+    PreconditionFailed,
+    /// The integer that was read or removed.
     Value(i64),
-    /// This was seen.
-    Seen(Value),
-    /// There was nothing to take out.
+    /// Any other result.
+    Observed(Value),
+    /// The queue was empty.
     Empty,
 }
 
-/// The object that clients work on. Sees every operation three times, in order of time.
-pub(crate) trait Served {
-    /// What is called before everything else, one after the other.
-    fn first_calls(&self) -> Vec<(Function, usize)>;
+/// The simulated object. It sees each operation's invocation, effect and completion, in time order.
+pub(crate) trait SimulatedObject {
+    /// Returns the calls, with their keys, that run sequentially before all others.
+    fn setup_calls(&self) -> Vec<(Function, usize)>;
 
-    /// What the client whose operation has this number calls next: the key, the function, and what will become of it.
+    /// Chooses the key, function and fate of operation `number`.
     fn invoke(&mut self, number: usize, rng: &mut Rng) -> Call;
 
-    /// The call takes effect.
-    fn take_effect(&mut self, call: &Call) -> Answer;
+    /// Applies the call at its linearization point.
+    fn take_effect(&mut self, call: &Call) -> Response;
 
-    /// Its client hears of it, or gives up.
+    /// Called when the call completes or times out.
     fn complete(&mut self, call: &Call);
 
-    /// Whether the violation that the recipe asks for has been answered and heard of.
+    /// Returns whether the requested violation is in the history.
     fn has_violation(&self) -> bool;
 }
 
-/// Makes events; their functions share one allocation each, and so do their errors.
-pub(crate) struct Scribe {
+/// Builds events. Function names and errors are interned.
+pub(crate) struct EventWriter {
     names: BTreeMap<&'static str, Text>,
     errors: BTreeMap<&'static str, Details>,
     has_keys: bool,
     events: Vec<Event>,
 }
 
-impl Scribe {
-    pub fn new(operations: usize, has_keys: bool) -> Scribe {
+impl EventWriter {
+    pub fn new(operations: usize, has_keys: bool) -> EventWriter {
         let events = Vec::with_capacity(2 * operations);
-        Scribe { names: BTreeMap::new(), errors: BTreeMap::new(), has_keys, events }
+        EventWriter { names: BTreeMap::new(), errors: BTreeMap::new(), has_keys, events }
     }
 
     pub fn invoke(&mut self, now_ns: u64, process: u64, call: &Call) {
         self.push(now_ns, process, call, EventKind::Invoke, call.function.argument(), None);
     }
 
-    /// The answer; none if the client gave up.
-    pub fn complete(&mut self, now_ns: u64, process: u64, call: &Call, answer: Option<Answer>) {
+    /// Records a completion. `None` means a timeout.
+    pub fn complete(&mut self, now_ns: u64, process: u64, call: &Call, response: Option<Response>) {
         let same = call.function.argument();
-        let (kind, value, error) = match answer {
-            Some(Answer::Done) => (EventKind::Ok, same, None),
-            Some(Answer::Value(value)) => (EventKind::Ok, Value::Int(value), None),
-            Some(Answer::Seen(value)) => (EventKind::Ok, value, None),
-            Some(Answer::Unequal) => (EventKind::Fail, same, Some("precondition-failed")),
-            Some(Answer::Empty) => (EventKind::Fail, same, Some("empty")),
+        let (kind, value, error) = match response {
+            Some(Response::Done) => (EventKind::Ok, same, None),
+            Some(Response::Value(value)) => (EventKind::Ok, Value::Int(value), None),
+            Some(Response::Observed(value)) => (EventKind::Ok, value, None),
+            Some(Response::PreconditionFailed) => (EventKind::Fail, same, Some("precondition-failed")),
+            Some(Response::Empty) => (EventKind::Fail, same, Some("empty")),
             None => (EventKind::Info, same, Some("timeout")),
         };
         self.push(now_ns, process, call, kind, value, error);

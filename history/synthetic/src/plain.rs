@@ -1,19 +1,22 @@
-//! Objects that are told apart by their state only: texts under keys, lists, logs, counters, sets, and queues of few values.
+//! Objects that differ only in their state: strings, lists, logs, counters, sets, and queues with repeated
+//! values.
 //!
 //! # The violation
 //!
-//! One observation on key 0 has an answer that no order explains:
+//! One read on key 0 returns a result that no linearization explains:
 //!
-//! - *Text, list*: the value w that the last change X left, seen after another change. X has completed; a change Y is invoked after that and
-//!   completes; the observation is invoked after that. Every text and element is there once, so the object is w only while X is the last
-//!   change, and Y stands between X and the observation in every order.
-//! - *Log*: a record a is missing, and one b behind it is there. The `send` of a had completed before that of b was invoked, so a is before b in
-//!   every order.
-//! - *Counter*: less than what was added by operations that had completed before the observation was invoked. Nothing is ever subtracted.
-//! - *Set*: without 0. All operations on 0 had completed when an `add 0` was invoked, which completed before the observation was invoked,
-//!   and until that completes no other on 0 is invoked. No operation on 0 crashes.
-//! - *Queue of few values*: 0 came out once more often than it was put in. While 0 is not in the queue and no operation is on its way that
-//!   puts it in, a `dequeue` returns 0; until it completes nobody puts 0 in. No operation that puts in 0 crashes.
+//! - *String, list*: the value w that update X left. X completes, then another update Y is invoked and
+//!   completes, and then the read is invoked. Appended values are unique, so the object equals w only while X
+//!   is the last update, but Y is between X and the read in every order.
+//! - *Log*: record a is missing, although a later record b is present. The `send` of a completed before that
+//!   of b was invoked, so a precedes b in every order.
+//! - *Counter*: less than the sum of the additions that completed before the read was invoked. The counter
+//!   never decreases.
+//! - *Set*: 0 is missing. All operations on 0 complete, then an `add 0` is invoked and completes, and then
+//!   the read is invoked. No other operation on 0 is invoked until the read completes, and none crashes.
+//! - *Queue with repeated values*: 0 is dequeued once more than it was enqueued. A `dequeue` returns 0 while
+//!   0 is not in the queue and no enqueue of it is pending. None is invoked until the dequeue completes, and
+//!   none crashes.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -21,15 +24,15 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Answer, Call, Fate, Function, Served, text_of};
+use crate::call::{Response, Call, Fate, Function, SimulatedObject, text_of};
 use crate::recipe::{Object, Recipe};
 
 /// The key of the violation.
 const KEY: usize = 0;
-/// The value of the violation where values are few.
+/// The value involved in the violation, if values repeat.
 const WITHHELD: i64 = 0;
-/// How far back a poll begins at most.
-const POLLED: i64 = 30;
+/// Maximum distance of a poll from the end of the log.
+const MAX_POLL_LAG: i64 = 30;
 
 #[derive(Clone, Debug)]
 enum State {
@@ -55,42 +58,42 @@ impl State {
     }
 }
 
-/// How far the violation has come.
+/// The progress of the violation.
 #[derive(Clone, Debug)]
-enum Stage {
-    /// There is to be none.
+enum ViolationStage {
+    /// No violation was requested.
     Never,
-    /// It begins when so many operations were invoked.
+    /// It starts after this many invocations.
     From(usize),
-    /// A change whose number is larger must complete; then this is seen.
+    /// Waiting for an update numbered above `after` to complete. The wrong result will be `seen`.
     Overwriting { seen: Value, after: usize },
-    /// Nobody begins anything with [`WITHHELD`], except that the operation of this number adds it to a set.
+    /// No operation on [`WITHHELD`] is invoked, except that operation `added_by` adds it to a set.
     Withheld { added_by: Option<usize> },
-    /// The next observation is wrong: it sees this, where that is known already.
+    /// The next read returns a wrong result: this one, if it is already known.
     Ready(Option<Value>),
-    /// The observation of that number is.
+    /// Read number `by` returns the wrong result.
     Observing { by: usize, seen: Option<Value> },
-    /// It has completed.
+    /// That read has completed.
     Done,
 }
 
 pub(crate) struct Plain {
     object: Object,
     crashed_per_mille: u32,
-    /// By key.
+    /// The state of each key.
     states: Vec<State>,
     /// The last unique value.
     fresh: i64,
     invoked: usize,
-    /// The last operation that changed the key of the violation.
+    /// The last operation that updated [`KEY`].
     last_change: usize,
-    /// The sum of what completed additions to that key added.
+    /// The sum of the completed additions to [`KEY`].
     added: i64,
-    /// Open operations on that key with [`WITHHELD`].
+    /// The number of pending operations on [`KEY`] that involve [`WITHHELD`].
     open_on_withheld: usize,
-    /// Of each record, when its `send` was invoked and completed, counted in operations invoked.
+    /// For each record, the invocation count when its `send` was invoked and when it completed.
     sent: Vec<(usize, usize)>,
-    stage: Stage,
+    stage: ViolationStage,
 }
 
 impl Plain {
@@ -112,7 +115,7 @@ impl Plain {
             added: 0,
             open_on_withheld: 0,
             sent: vec![(0, usize::MAX)],
-            stage: recipe.prepared_from().map_or(Stage::Never, Stage::From),
+            stage: recipe.prepared_from().map_or(ViolationStage::Never, ViolationStage::From),
         }
     }
 
@@ -120,7 +123,7 @@ impl Plain {
         match (self.object, &self.states[key]) {
             (Object::Texts, _) => Function::Get,
             (Object::Log, State::Elements(records)) => {
-                Function::Poll((records.len() as i64 - rng.random_range(0..=POLLED)).max(0))
+                Function::Poll((records.len() as i64 - rng.random_range(0..=MAX_POLL_LAG)).max(0))
             }
             (Object::QueueOfFew(_), _) => Function::Dequeue,
             _ => Function::Read,
@@ -147,43 +150,43 @@ impl Plain {
         }
     }
 
-    /// Whether a call has something to do with the element that the violation is about.
+    /// Returns whether `call` inserts or removes [`WITHHELD`] on [`KEY`].
     fn is_on_withheld(&self, call: &Call) -> bool {
-        let is_of_few = matches!(self.object, Object::Set(_) | Object::QueueOfFew(_));
-        let is_it = matches!(
+        let has_repeats = matches!(self.object, Object::Set(_) | Object::QueueOfFew(_));
+        let is_withheld_value = matches!(
             call.function,
             Function::Add(WITHHELD) | Function::Remove(WITHHELD) | Function::Enqueue(WITHHELD)
         );
-        is_of_few && is_it && call.key == KEY
+        has_repeats && is_withheld_value && call.key == KEY
     }
 
-    /// What happens without anybody's doing before an operation is invoked.
+    /// Advances the violation before an invocation.
     fn advance(&mut self) {
-        let is_there = match &self.states[KEY] {
+        let is_queued = match &self.states[KEY] {
             State::Queue(queue) => queue.contains(&WITHHELD),
             _ => false,
         };
         match (&self.stage, self.object) {
-            (&Stage::From(from), _) if self.invoked < from => {}
-            (Stage::From(_), Object::Set(_) | Object::QueueOfFew(_)) => {
-                self.stage = Stage::Withheld { added_by: None };
+            (&ViolationStage::From(from), _) if self.invoked < from => {}
+            (ViolationStage::From(_), Object::Set(_) | Object::QueueOfFew(_)) => {
+                self.stage = ViolationStage::Withheld { added_by: None };
             }
-            (Stage::From(_), Object::Counter(_)) if self.added > 0 => {
-                self.stage = Stage::Ready(Some(Value::Int(self.added - 1)));
+            (ViolationStage::From(_), Object::Counter(_)) if self.added > 0 => {
+                self.stage = ViolationStage::Ready(Some(Value::Int(self.added - 1)));
             }
-            (Stage::From(_), Object::Log) => self.stage = Stage::Ready(None),
-            (Stage::Withheld { .. }, Object::QueueOfFew(_)) if self.open_on_withheld == 0 && !is_there => {
-                self.stage = Stage::Ready(Some(Value::Int(WITHHELD)));
+            (ViolationStage::From(_), Object::Log) => self.stage = ViolationStage::Ready(None),
+            (ViolationStage::Withheld { .. }, Object::QueueOfFew(_)) if self.open_on_withheld == 0 && !is_queued => {
+                self.stage = ViolationStage::Ready(Some(Value::Int(WITHHELD)));
             }
             _ => {}
         }
     }
 
-    /// The records from an offset on; if they are to be wrong and can be, without one.
+    /// Returns the records from offset `from`. The violating poll omits one, if that is provably wrong.
     fn polled(&mut self, from: i64, number: usize) -> Value {
         let State::Elements(records) = &self.states[KEY] else { return Value::Nil };
         let mut records = records[(from as usize).min(records.len())..].to_vec();
-        if matches!(self.stage, Stage::Observing { by, seen: None } if by == number) {
+        if matches!(self.stage, ViolationStage::Observing { by, seen: None } if by == number) {
             let sent = |record: i64| self.sent[record as usize];
             let is_before =
                 |&at: &usize| records[at + 1..].iter().any(|&later| sent(records[at]).1 < sent(later).0);
@@ -191,7 +194,7 @@ impl Plain {
                 Some(missing) => {
                     records.remove(missing);
                 }
-                None => self.stage = Stage::Ready(None),
+                None => self.stage = ViolationStage::Ready(None),
             }
         }
         let record = |(offset, &record): (i64, &i64)| {
@@ -200,23 +203,23 @@ impl Plain {
         Value::vector((from..).zip(&records).map(record).collect::<Vec<_>>())
     }
 
-    /// Whether an operation may complete that would end the wait for a change.
+    /// Advances the violation after an update completes.
     fn after_change(&mut self, call: &Call) {
         match &self.stage {
-            &Stage::From(from) if self.invoked >= from && self.last_change == call.number => {
-                self.stage = Stage::Overwriting { seen: self.states[KEY].seen(), after: self.invoked };
+            &ViolationStage::From(from) if self.invoked >= from && self.last_change == call.number => {
+                self.stage = ViolationStage::Overwriting { seen: self.states[KEY].seen(), after: self.invoked };
             }
-            Stage::Overwriting { seen, after } if call.number > *after => {
-                self.stage = Stage::Ready(Some(seen.clone()));
+            ViolationStage::Overwriting { seen, after } if call.number > *after => {
+                self.stage = ViolationStage::Ready(Some(seen.clone()));
             }
             _ => {}
         }
     }
 }
 
-impl Served for Plain {
-    /// Programs differ about the text under a key that nobody has put anything under.
-    fn first_calls(&self) -> Vec<(Function, usize)> {
+impl SimulatedObject for Plain {
+    /// Checkers disagree on the initial value of a string, so each key is written first.
+    fn setup_calls(&self) -> Vec<(Function, usize)> {
         let is_texts = self.object == Object::Texts;
         let keys = if is_texts { 0..self.states.len() } else { 0..0 };
         keys.map(|key| (Function::Put(key as i64 + 1), key)).collect()
@@ -228,20 +231,20 @@ impl Served for Plain {
         let key = rng.random_range(0..self.states.len());
         let share = if self.object == Object::Texts { 1.0 / 3.0 } else { 0.5 };
         let is_observation = rng.random_bool(share);
-        let fate = if is_observation { Fate::Completes } else { Fate::drawn(self.crashed_per_mille, rng) };
+        let fate = if is_observation { Fate::Completes } else { Fate::random(self.crashed_per_mille, rng) };
         let is_withheld = fate != Fate::Completes
             || key == KEY
-                && matches!(self.stage, Stage::Withheld { .. } | Stage::Ready(_) | Stage::Observing { .. });
+                && matches!(self.stage, ViolationStage::Withheld { .. } | ViolationStage::Ready(_) | ViolationStage::Observing { .. });
         let mut call = Call { function: Function::Read, key, fate, number };
-        if let (Stage::Withheld { added_by: None }, Object::Set(_), 0) =
+        if let (ViolationStage::Withheld { added_by: None }, Object::Set(_), 0) =
             (&self.stage, self.object, self.open_on_withheld)
         {
-            self.stage = Stage::Withheld { added_by: Some(number) };
+            self.stage = ViolationStage::Withheld { added_by: Some(number) };
             call = Call { function: Function::Add(WITHHELD), key: KEY, fate: Fate::Completes, number };
         } else if is_observation {
             call.function = self.observation(key, rng);
-            if let (Stage::Ready(seen), KEY) = (&self.stage, key) {
-                self.stage = Stage::Observing { by: number, seen: seen.clone() };
+            if let (ViolationStage::Ready(seen), KEY) = (&self.stage, key) {
+                self.stage = ViolationStage::Observing { by: number, seen: seen.clone() };
             } else if let (Object::Set(elements), true) = (self.object, rng.random_bool(0.5)) {
                 call.function = Function::Contains(rng.random_range(0..i64::from(elements)));
             }
@@ -252,16 +255,16 @@ impl Served for Plain {
         call
     }
 
-    fn take_effect(&mut self, call: &Call) -> Answer {
-        if let Stage::Observing { by, seen: Some(seen) } = &self.stage
+    fn take_effect(&mut self, call: &Call) -> Response {
+        if let ViolationStage::Observing { by, seen: Some(seen) } = &self.stage
             && *by == call.number
         {
-            return Answer::Seen(seen.clone());
+            return Response::Observed(seen.clone());
         }
         if let Function::Poll(from) = call.function {
-            return Answer::Seen(self.polled(from, call.number));
+            return Response::Observed(self.polled(from, call.number));
         }
-        let is_wrong = matches!(self.stage, Stage::Observing { by, .. } if by == call.number);
+        let is_wrong = matches!(self.stage, ViolationStage::Observing { by, .. } if by == call.number);
         let is_change = !matches!(call.function, Function::Read | Function::Get | Function::Contains(_));
         if is_change && call.key == KEY {
             self.last_change = call.number;
@@ -280,29 +283,29 @@ impl Served for Plain {
                 members.remove(&member);
             }
             (State::Members(members), Function::Contains(member)) => {
-                return Answer::Seen(Value::Bool(members.contains(&member)));
+                return Response::Observed(Value::Bool(members.contains(&member)));
             }
             (State::Members(members), _) if is_wrong => {
                 let others: BTreeSet<i64> =
                     members.iter().copied().filter(|&member| member != WITHHELD).collect();
-                return Answer::Seen(State::Members(others).seen());
+                return Response::Observed(State::Members(others).seen());
             }
             (State::Queue(queue), Function::Enqueue(value)) => queue.push_back(value),
             (State::Queue(queue), Function::Dequeue) => {
-                return queue.pop_front().map_or(Answer::Empty, Answer::Value);
+                return queue.pop_front().map_or(Response::Empty, Response::Value);
             }
-            (state, _) => return Answer::Seen(state.seen()),
+            (state, _) => return Response::Observed(state.seen()),
         }
-        Answer::Done
+        Response::Done
     }
 
     fn complete(&mut self, call: &Call) {
         self.open_on_withheld -= usize::from(self.is_on_withheld(call));
-        if matches!(self.stage, Stage::Observing { by, .. } if by == call.number) {
-            self.stage = Stage::Done;
+        if matches!(self.stage, ViolationStage::Observing { by, .. } if by == call.number) {
+            self.stage = ViolationStage::Done;
         }
-        if matches!(self.stage, Stage::Withheld { added_by: Some(number) } if number == call.number) {
-            self.stage = Stage::Ready(None);
+        if matches!(self.stage, ViolationStage::Withheld { added_by: Some(number) } if number == call.number) {
+            self.stage = ViolationStage::Ready(None);
         }
         if call.fate != Fate::Completes || call.key != KEY {
             return;
@@ -316,6 +319,6 @@ impl Served for Plain {
     }
 
     fn has_violation(&self) -> bool {
-        matches!(self.stage, Stage::Done)
+        matches!(self.stage, ViolationStage::Done)
     }
 }

@@ -1,62 +1,62 @@
-//! A queue, first in first out, empty at first.
+//! An initially empty FIFO queue.
 //!
 //! # The violation
 //!
-//! An element is overtaken. The element at the front, a, whose insertion has completed, is held back; the others move on. The
-//! first dequeue that takes out an element whose insertion was *invoked after that of a had completed*, b, is the violation, but only
-//! if a is not taken out concurrently: so a goes to a dequeue that is invoked after that of b has completed, or to none if the
-//! history is over before.
+//! One element overtakes another. The front element a, whose enqueue has completed, is held back. The
+//! violation is the first dequeue of an element b whose enqueue was *invoked after that of a completed*. a
+//! must not be dequeued concurrently, so it goes to a dequeue that is invoked after that of b completes, or
+//! to none if the history ends first.
 //!
-//! Proof: a was inserted before b in every order, b is taken out before a in every order that takes a out, and a queue
-//! takes out a before b. No dequeue of this history crashes, so none can have taken out a unseen. (While a is held back, an
-//! answer that the queue is empty is wrong too.)
+//! Proof: in every order, a is enqueued before b, and b is dequeued before a, which contradicts FIFO.
+//! Dequeues never crash, so none can have removed a unobserved. (While a is held back, an empty result is
+//! wrong too.)
 
 use std::collections::VecDeque;
 
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Answer, Call, Fate, Function, Served};
+use crate::call::{Response, Call, Fate, Function, SimulatedObject};
 use crate::recipe::Recipe;
 
-/// An element. Times are counted in events of this history.
+/// A queued element. Times are logical: see `Queue::now`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Element {
     value: i64,
     invoked: u64,
-    /// None while its insertion is open, and if that crashed.
+    /// The completion of its enqueue; `None` if that is pending or crashed.
     inserted: Option<u64>,
 }
 
-/// How far the violation has come.
+/// The progress of the violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    /// There is to be none.
+enum ViolationStage {
+    /// No violation was requested.
     Never,
-    /// It begins when so many operations were invoked.
+    /// It starts after this many invocations.
     From(usize),
     /// a is held back.
     Holding { value: i64, inserted: u64 },
-    /// The dequeue of that number has taken out b.
+    /// Dequeue number `by` has removed b.
     Overtaken { value: i64, by: usize },
     /// a goes to the next dequeue that is invoked.
     Releasing { value: i64 },
-    /// a goes to the dequeue of that number.
+    /// a goes to dequeue number `to`.
     Released { value: i64, to: usize },
-    /// All is as it should be again.
+    /// The queue behaves correctly again.
     Done,
 }
 
 pub(crate) struct Queue {
     elements: VecDeque<Element>,
-    /// The value of the last insertion that was invoked.
+    /// The value of the most recent enqueue.
     fresh: i64,
-    /// Insertions that are open: the value, and when they were invoked.
+    /// The value and invocation time of each pending enqueue.
     open: Vec<(i64, u64)>,
-    /// Invocations, effects and completions so far.
+    /// The logical time: the number of invocations, effects and completions so far.
     now: u64,
     crashed_per_mille: u32,
-    stage: Stage,
+    stage: ViolationStage,
 }
 
 impl Queue {
@@ -67,7 +67,7 @@ impl Queue {
             open: Vec::new(),
             now: 0,
             crashed_per_mille: recipe.crashed_per_mille,
-            stage: recipe.prepared_from().map_or(Stage::Never, Stage::From),
+            stage: recipe.prepared_from().map_or(ViolationStage::Never, ViolationStage::From),
         }
     }
 
@@ -76,36 +76,36 @@ impl Queue {
         self.elements.push_back(Element { value, invoked, inserted: None });
     }
 
-    fn take_out(&mut self, by: usize) -> Answer {
-        if let Stage::Released { value, to } = self.stage
+    fn dequeue(&mut self, by: usize) -> Response {
+        if let ViolationStage::Released { value, to } = self.stage
             && to == by
         {
-            self.stage = Stage::Done;
-            return Answer::Value(value);
+            self.stage = ViolationStage::Done;
+            return Response::Value(value);
         }
-        let Some(element) = self.elements.pop_front() else { return Answer::Empty };
-        if let Stage::Holding { value, inserted } = self.stage
+        let Some(element) = self.elements.pop_front() else { return Response::Empty };
+        if let ViolationStage::Holding { value, inserted } = self.stage
             && element.invoked > inserted
         {
-            self.stage = Stage::Overtaken { value, by };
+            self.stage = ViolationStage::Overtaken { value, by };
         }
-        Answer::Value(element.value)
+        Response::Value(element.value)
     }
 
-    /// Begins to hold the element at the front, when it is time and its insertion has completed.
+    /// Starts to hold back the front element, once the violation is due and its enqueue has completed.
     fn hold(&mut self, invoked: usize) {
-        let Stage::From(from) = self.stage else { return };
+        let ViolationStage::From(from) = self.stage else { return };
         if let Some(&Element { value, inserted: Some(inserted), .. }) = self.elements.front()
             && invoked >= from
         {
             self.elements.pop_front();
-            self.stage = Stage::Holding { value, inserted };
+            self.stage = ViolationStage::Holding { value, inserted };
         }
     }
 }
 
-impl Served for Queue {
-    fn first_calls(&self) -> Vec<(Function, usize)> {
+impl SimulatedObject for Queue {
+    fn setup_calls(&self) -> Vec<(Function, usize)> {
         Vec::new()
     }
 
@@ -115,24 +115,24 @@ impl Served for Queue {
         let (function, fate) = if rng.random_bool(0.5) {
             self.fresh += 1;
             self.open.push((self.fresh, self.now));
-            (Function::Enqueue(self.fresh), Fate::drawn(self.crashed_per_mille, rng))
+            (Function::Enqueue(self.fresh), Fate::random(self.crashed_per_mille, rng))
         } else {
-            if let Stage::Releasing { value } = self.stage {
-                self.stage = Stage::Released { value, to: number };
+            if let ViolationStage::Releasing { value } = self.stage {
+                self.stage = ViolationStage::Released { value, to: number };
             }
             (Function::Dequeue, Fate::Completes)
         };
         Call { function, key: 0, fate, number }
     }
 
-    fn take_effect(&mut self, call: &Call) -> Answer {
+    fn take_effect(&mut self, call: &Call) -> Response {
         self.now += 1;
         match call.function {
             Function::Enqueue(value) => {
                 self.insert(value);
-                Answer::Done
+                Response::Done
             }
-            _ => self.take_out(call.number),
+            _ => self.dequeue(call.number),
         }
     }
 
@@ -147,14 +147,14 @@ impl Served for Queue {
                 element.inserted = Some(self.now);
             }
         }
-        if let Stage::Overtaken { value, by } = self.stage
+        if let ViolationStage::Overtaken { value, by } = self.stage
             && by == call.number
         {
-            self.stage = Stage::Releasing { value };
+            self.stage = ViolationStage::Releasing { value };
         }
     }
 
     fn has_violation(&self) -> bool {
-        matches!(self.stage, Stage::Releasing { .. } | Stage::Released { .. } | Stage::Done)
+        matches!(self.stage, ViolationStage::Releasing { .. } | ViolationStage::Released { .. } | ViolationStage::Done)
     }
 }

@@ -1,4 +1,4 @@
-//! [`Recipe`]: what a history should be like.
+//! [`Recipe`]: the parameters of a synthetic history.
 
 use labrys_history::History;
 use labrys_seed::Seed;
@@ -10,33 +10,35 @@ use crate::queue::Queue;
 use crate::register::Register;
 use crate::transactions::Transactions;
 
-/// What the clients work on.
+/// The simulated object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Object {
-    /// Registers, for the models `register` and `cas-register`: as many reads as writes, and as many compare-and-sets as
-    /// either if there are any. Of those half expect what the register holds when they are invoked.
+    /// Registers, for the models `register` and `cas-register`. Reads, writes and optional compare-and-sets
+    /// are equally frequent. Half of the compare-and-sets expect the register's value at their invocation.
     Register {
-        /// What is written.
+        /// The values to write.
         values: Values,
-        /// Whether there are compare-and-sets.
+        /// Whether to generate compare-and-sets.
         has_cas: bool,
     },
-    /// A queue, first in first out, for the model `queue`: as many `enqueue` as `dequeue`, every value once.
+    /// A FIFO queue, for the model `queue`: equally frequent `enqueue` and `dequeue`, with unique values.
     Queue,
-    /// The same with only so many values, the numbers from 0 on, each again and again.
+    /// A FIFO queue with repeated values from `0..n`.
     QueueOfFew(u32),
-    /// Texts under keys, for the model `kv`: `get`, `put` and `append` in equal parts; every text is put or appended once.
+    /// Strings, for the model `kv`: equally frequent `get`, `put` and `append`, with unique values.
     Texts,
-    /// A list, for the model `list`: as many `append` as `read`, every element once.
+    /// A list, for the model `list`: equally frequent `append` and `read`, with unique values.
     List,
-    /// A log, for the model `log`: as many `send` as `poll`, every record once; nobody is told the offset that a record gets.
+    /// A log, for the model `log`: equally frequent `send` and `poll`, with unique records. `send` does not
+    /// return the offset.
     Log,
-    /// A counter, for the model `counter`: as many `add` as `read`. Added are numbers from 1 up to this one.
+    /// A counter, for the model `counter`: equally frequent `add` and `read`, with increments from `1..=n`.
     Counter(u32),
-    /// A set, for the model `set`: `add`, `remove`, `contains` and `read` in equal parts. Its elements are the numbers from 0 up to, but
-    /// without, this one.
+    /// A set of elements from `0..n`, for the model `set`: equally frequent `add`, `remove`, `contains` and
+    /// `read`.
     Set(u32),
-    /// Transactions on lists, for the model `list-append`: four micro-operations each, as many appends as reads, every value once.
+    /// Transactions of four micro-operations, for the model `list-append`: equally frequent appends and
+    /// reads, with unique values.
     ListAppend,
     /// The same on registers, for the model `rw-register`.
     RwRegister,
@@ -45,60 +47,60 @@ pub enum Object {
 /// The values that are written to a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Values {
-    /// Every write has a value that no other has.
+    /// Every write has a unique value.
     Unique,
-    /// The numbers from 0 up to, but without, this one; at least two of them.
+    /// Values from `0..n`, where n is at least 2.
     Below(u32),
 }
 
-/// What a history should be like.
+/// The parameters of a synthetic history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recipe {
-    /// What the clients work on.
+    /// The simulated object.
     pub object: Object,
     /// Number of operations.
     pub operations: usize,
-    /// Number of clients; each begins an operation as soon as its last one is over.
+    /// Number of closed-loop clients.
     pub clients: usize,
-    /// Number of independent keys. With one, the operations have no key, except on texts. Of transactions: number of keys in use at a time.
+    /// Number of independent keys. With one key, operations carry no key, except on strings. For
+    /// transactions, the number of keys in use at a time.
     pub keys: usize,
-    /// Of a thousand operations that write (of a queue: that enqueue) so many crash.
+    /// The share of updates (for a queue, of enqueues) that crash, per thousand.
     pub crashed_per_mille: u32,
-    /// Where, in per cent of the history, one operation has an answer that cannot be; nowhere: the history is linearizable, or strictly
-    /// serializable.
-    pub violation_at_per_cent: Option<u32>,
+    /// The position of the violation, in percent of the history. `None` gives a valid history.
+    pub violation_at_percent: Option<u32>,
 }
 
-/// Why a recipe makes no history.
+/// An invalid recipe.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct RecipeError(String);
 
 impl Recipe {
-    /// The history of this recipe and `seed`.
+    /// Generates the history for `seed`.
     ///
     /// # Errors
-    /// [`RecipeError`].
+    /// A parameter is out of range, or the history is too short for the requested violation.
     pub fn history(&self, seed: Seed) -> Result<History, RecipeError> {
         self.validate()?;
         let clients = Clients::new(self, seed.fork("synthetic").rng());
-        let (events, is_as_asked) = match self.object {
-            Object::Register { values, has_cas } => clients.work(Register::new(self, values, has_cas)),
-            Object::Queue => clients.work(Queue::new(self)),
-            Object::ListAppend | Object::RwRegister => clients.work(Transactions::new(self)),
-            _ => clients.work(Plain::new(self)),
+        let (events, has_violation) = match self.object {
+            Object::Register { values, has_cas } => clients.run(Register::new(self, values, has_cas)),
+            Object::Queue => clients.run(Queue::new(self)),
+            Object::ListAppend | Object::RwRegister => clients.run(Transactions::new(self)),
+            _ => clients.run(Plain::new(self)),
         };
-        match self.violation_at_per_cent {
-            // It needs more operations, fewer clients or fewer keys, or an earlier violation.
-            Some(per_cent) if !is_as_asked => Err(RecipeError(format!(
-                "{} operations of {} clients leave no room for a violation at {per_cent}%",
+        match self.violation_at_percent {
+            // The recipe needs more operations, fewer clients or keys, or an earlier violation.
+            Some(percent) if !has_violation => Err(RecipeError(format!(
+                "{} operations of {} clients leave no room for a violation at {percent}%",
                 self.operations, self.clients
             ))),
             _ => Ok(History::from_validated(events)),
         }
     }
 
-    /// Whether each operation has a key.
+    /// Returns whether operations carry a key.
     pub(crate) fn has_keys(&self) -> bool {
         match self.object {
             Object::Texts => true,
@@ -107,10 +109,10 @@ impl Recipe {
         }
     }
 
-    /// The number of operations after which a violation is prepared: it takes a few of each client, and more where most
-    /// are on other keys.
+    /// Returns the invocation count at which to start preparing the violation. That takes a few operations
+    /// per client, and more if there are many keys.
     pub(crate) fn prepared_from(&self) -> Option<usize> {
-        let at = self.operations * self.violation_at_per_cent? as usize / 100;
+        let at = self.operations * self.violation_at_percent? as usize / 100;
         let other_keys = self.keys.saturating_sub(1);
         Some(at.saturating_sub(4 * self.clients + 4 * other_keys))
     }
@@ -121,23 +123,23 @@ impl Recipe {
             Object::Register { values: Values::Below(number), .. } | Object::QueueOfFew(number) | Object::Set(number)
                 if number < 2
         );
-        for (is_enough, what) in [
+        for (holds, what) in [
             (self.clients > 0, "a client"),
             (self.keys > 0, "a key"),
             (has_two_values, "two values"),
             (self.keys == 1 || self.object != Object::Queue, "no more than one key for a queue"),
             (self.object != Object::Counter(0), "something to add"),
         ] {
-            if !is_enough {
+            if !holds {
                 return Err(RecipeError(format!("a history needs {what}")));
             }
         }
-        for (what, found, most) in [
+        for (what, found, max) in [
             ("the share of crashed operations", self.crashed_per_mille, 1_000),
-            ("the place of the violation", self.violation_at_per_cent.unwrap_or(0), 100),
+            ("the place of the violation", self.violation_at_percent.unwrap_or(0), 100),
         ] {
-            if found > most {
-                return Err(RecipeError(format!("{what} is {found}, but it can be at most {most}")));
+            if found > max {
+                return Err(RecipeError(format!("{what} is {found}, but it can be at most {max}")));
             }
         }
         Ok(())

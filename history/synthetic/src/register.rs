@@ -1,46 +1,45 @@
-//! Registers, one for each key.
+//! One register per key.
 //!
 //! # The violation
 //!
-//! A read on key 0 returns a value that was overwritten. That no order explains it is made sure of in steps:
+//! A read on key 0 returns an overwritten value w. These steps ensure that no linearization explains it:
 //!
-//! 1. From some moment on, nobody begins an operation that would write the value in question, w; and no operation that crashes
-//!    ever writes w. (Unique values: w is the last value whose write has completed, so there is no other that writes it.
-//!    Few values: w is 0.)
-//! 2. Every operation that would write w has completed.
-//! 3. A write of something else, invoked after that, completes.
-//! 4. A read, invoked after that, returns w. Until it completes, step 1 holds.
+//! 1. From some point on, no operation that writes w is invoked. Crashed operations never write w. (With
+//!    unique values, w is the last completed write; otherwise it is 0.)
+//! 2. All operations that write w complete.
+//! 3. A write of another value is then invoked and completes.
+//! 4. A read is then invoked and returns w. Step 1 holds until it completes.
 //!
-//! Proof: in a legal order, every operation that writes w comes before the write of step 3 (it completed before that was
-//! invoked) or after the read (it is invoked after that completed), and the write of step 3 comes before the read. So the last
-//! operation before the read that changes the register does not write w, and the register holds another value. This needs
-//! nothing of the other operations, crashed or not, and of the initial value only that the first write has replaced it.
+//! Proof: in any linearization, each write of w precedes the write of step 3 or follows the read, and the
+//! write of step 3 precedes the read. So the last update before the read does not write w. This holds
+//! regardless of the other operations, crashed or not, and of the initial value, which the first write
+//! replaces.
 
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Answer, Call, Fate, Function, Served};
+use crate::call::{Response, Call, Fate, Function, SimulatedObject};
 use crate::recipe::{Recipe, Values};
 
-/// The value of the violation where values are few.
+/// w, if values repeat.
 const WITHHELD: i64 = 0;
 /// The key of the violation.
 const KEY: usize = 0;
 
-/// How far the violation has come.
+/// The progress of the violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    /// There is to be none.
+enum ViolationStage {
+    /// No violation was requested.
     Never,
-    /// It begins when so many operations were invoked.
+    /// It starts after this many invocations.
     From(usize),
-    /// Step 2: operations that write it are still open.
+    /// Step 2: writes of w are still pending.
     Clearing { value: i64 },
-    /// Step 3: a write whose number is larger must complete.
+    /// Step 3: waiting for a write numbered above `after` to complete.
     Overwriting { value: i64, after: usize },
-    /// Step 4: the next read.
+    /// Step 4: waiting for the next read.
     Overwritten { value: i64 },
-    /// Step 4: the read of that number.
+    /// Step 4: read number `reader` is pending.
     Reading { value: i64, reader: usize },
     /// The read has completed.
     Done,
@@ -50,16 +49,16 @@ pub(crate) struct Register {
     values: Values,
     has_cas: bool,
     crashed_per_mille: u32,
-    /// By key.
+    /// The value of each key.
     holds: Vec<i64>,
     /// The last unique value.
     fresh: i64,
-    /// What the last completed write on the key of the violation wrote.
+    /// The value of the last completed write on [`KEY`].
     written: i64,
     invoked: usize,
-    /// Open operations that write [`WITHHELD`] to the key of the violation.
+    /// The number of pending operations that write [`WITHHELD`] to [`KEY`].
     open_writers: usize,
-    stage: Stage,
+    stage: ViolationStage,
 }
 
 impl Register {
@@ -73,11 +72,11 @@ impl Register {
             written: 0,
             invoked: 0,
             open_writers: 0,
-            stage: recipe.prepared_from().map_or(Stage::Never, Stage::From),
+            stage: recipe.prepared_from().map_or(ViolationStage::Never, ViolationStage::From),
         }
     }
 
-    /// A value to write, not [`WITHHELD`] if it `must_differ` from that.
+    /// Returns a value to write. With `must_differ`, it is not [`WITHHELD`].
     fn value(&mut self, must_differ: bool, rng: &mut Rng) -> i64 {
         match self.values {
             Values::Unique => {
@@ -94,18 +93,18 @@ impl Register {
     }
 
     fn is_withheld(&self) -> bool {
-        !matches!(self.stage, Stage::Never | Stage::From(_) | Stage::Done)
+        !matches!(self.stage, ViolationStage::Never | ViolationStage::From(_) | ViolationStage::Done)
     }
 
     fn advance(&mut self) {
         match self.stage {
-            Stage::From(from) if self.invoked >= from => {
+            ViolationStage::From(from) if self.invoked >= from => {
                 let value = if self.values == Values::Unique { self.written } else { WITHHELD };
-                self.stage = Stage::Clearing { value };
+                self.stage = ViolationStage::Clearing { value };
                 self.advance();
             }
-            Stage::Clearing { value } if self.open_writers == 0 => {
-                self.stage = Stage::Overwriting { value, after: self.invoked };
+            ViolationStage::Clearing { value } if self.open_writers == 0 => {
+                self.stage = ViolationStage::Overwriting { value, after: self.invoked };
             }
             _ => {}
         }
@@ -126,8 +125,8 @@ impl Register {
     }
 }
 
-impl Served for Register {
-    fn first_calls(&self) -> Vec<(Function, usize)> {
+impl SimulatedObject for Register {
+    fn setup_calls(&self) -> Vec<(Function, usize)> {
         let value = |key: usize| if self.values == Values::Unique { key as i64 + 1 } else { 1 };
         (0..self.holds.len()).map(|key| (Function::Write(value(key)), key)).collect()
     }
@@ -138,31 +137,31 @@ impl Served for Register {
         self.invoked = number;
         let key = rng.random_range(0..self.holds.len());
         let is_read = rng.random_range(0..if self.has_cas { 3 } else { 2 }) == 0;
-        let fate = if is_read { Fate::Completes } else { Fate::drawn(self.crashed_per_mille, rng) };
+        let fate = if is_read { Fate::Completes } else { Fate::random(self.crashed_per_mille, rng) };
         let function =
             if is_read { Function::Read } else { self.function(key, fate != Fate::Completes, rng) };
         let call = Call { function, key, fate, number };
         self.open_writers += usize::from(self.writes_withheld(&call));
-        if let (Stage::Overwritten { value }, true) = (self.stage, is_read && key == KEY) {
-            self.stage = Stage::Reading { value, reader: number };
+        if let (ViolationStage::Overwritten { value }, true) = (self.stage, is_read && key == KEY) {
+            self.stage = ViolationStage::Reading { value, reader: number };
         }
         call
     }
 
-    fn take_effect(&mut self, call: &Call) -> Answer {
+    fn take_effect(&mut self, call: &Call) -> Response {
         let holds = &mut self.holds[call.key];
         match (call.function, self.stage) {
-            (_, Stage::Reading { value, reader }) if reader == call.number => Answer::Value(value),
+            (_, ViolationStage::Reading { value, reader }) if reader == call.number => Response::Value(value),
             (Function::Write(value), _) => {
                 *holds = value;
-                Answer::Done
+                Response::Done
             }
             (Function::Cas(expected, new), _) if expected == *holds => {
                 *holds = new;
-                Answer::Done
+                Response::Done
             }
-            (Function::Cas(..), _) => Answer::Unequal,
-            _ => Answer::Value(*holds),
+            (Function::Cas(..), _) => Response::PreconditionFailed,
+            _ => Response::Value(*holds),
         }
     }
 
@@ -170,18 +169,18 @@ impl Served for Register {
         self.open_writers -= usize::from(self.writes_withheld(call));
         if let (Function::Write(value), Fate::Completes, KEY) = (call.function, call.fate, call.key) {
             self.written = value;
-            if let Stage::Overwriting { value, after } = self.stage
+            if let ViolationStage::Overwriting { value, after } = self.stage
                 && call.number > after
             {
-                self.stage = Stage::Overwritten { value };
+                self.stage = ViolationStage::Overwritten { value };
             }
         }
-        if matches!(self.stage, Stage::Reading { reader, .. } if reader == call.number) {
-            self.stage = Stage::Done;
+        if matches!(self.stage, ViolationStage::Reading { reader, .. } if reader == call.number) {
+            self.stage = ViolationStage::Done;
         }
     }
 
     fn has_violation(&self) -> bool {
-        self.stage == Stage::Done
+        self.stage == ViolationStage::Done
     }
 }

@@ -1,18 +1,18 @@
-//! Transactions of four micro-operations on lists, to which they append, or on registers, to which they write.
+//! Transactions of four micro-operations on lists (append) or registers (write).
 //!
-//! A transaction takes effect as a whole, at one moment. Every value is written once. When a key was written to a number of times, a new one takes
-//! its place, so that lists stay short.
+//! Transactions are atomic, and written values are unique. A key is retired after a fixed number of writes,
+//! so that lists stay short.
 //!
 //! # The violation
 //!
-//! Three transactions, each invoked after the one before it has completed, access a key that no other transaction accesses:
+//! Three sequential transactions access a key that no other transaction accesses:
 //!
 //! 1. The first writes v.
-//! 2. The second reads v, writes w, and sees w behind or in place of v.
+//! 2. The second reads v, writes w, and reads its own write.
 //! 3. The third only reads, and sees v without w.
 //!
-//! Proof: in an order that real time allows, the third comes after the second. Nothing is ever removed from a list, and no transaction writes v
-//! to the register after w. So the third must see w.
+//! Proof: in real-time order, the third follows the second. Lists never shrink, and no transaction writes v
+//! to the register after w, so the third must see w.
 
 use std::array;
 
@@ -20,30 +20,30 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Answer, Call, Fate, Function, STEPS, Served, Step};
+use crate::call::{Response, Call, Fate, Function, STEPS, SimulatedObject, Step};
 use crate::recipe::{Object, Recipe};
 
 /// The key of the violation.
 const KEY: usize = 0;
 /// The position of the write in each transaction of the violation. The last one only reads.
 const VIOLATION: [Option<usize>; 3] = [Some(0), Some(1), None];
-/// Number of writes to a key before a new key takes its place.
+/// Number of writes after which a key is retired.
 const WRITES_PER_KEY: usize = 16;
 
 pub(crate) struct Transactions {
     has_lists: bool,
     crashed_per_mille: u32,
-    /// By key, the values that were written to it, in order.
+    /// The values written to each key, in order.
     written: Vec<Vec<i64>>,
-    /// The keys in use, each with the number of writes that were invoked on it.
+    /// The active keys, each with its number of invoked writes.
     in_use: Vec<(usize, usize)>,
-    /// The last value.
+    /// The last unique value.
     fresh: i64,
-    /// The violation begins when so many operations were invoked; none: there is to be none.
+    /// The invocation count at which the violation starts, if one was requested.
     violation_from: Option<usize>,
-    /// How many transactions of the violation have completed.
+    /// The number of the violation's transactions that have completed.
     completed: usize,
-    /// The number of the transaction of the violation that is open.
+    /// The violation's pending transaction.
     open: Option<usize>,
 }
 
@@ -61,7 +61,7 @@ impl Transactions {
         }
     }
 
-    /// Whether the operation of that number is the next transaction of the violation.
+    /// Returns whether operation `number` is the violation's next transaction.
     fn is_of_violation(&self, number: usize) -> bool {
         let has_begun = self.violation_from.is_some_and(|from| number > from);
         has_begun && self.open.is_none() && self.completed < VIOLATION.len()
@@ -75,7 +75,7 @@ impl Transactions {
         Step { f: if self.has_lists { "append" } else { "w" }, key, written: Some(self.fresh) }
     }
 
-    /// A read of one of the keys in use, or a write to it.
+    /// Returns a read or write of a random active key.
     fn random_step(&mut self, rng: &mut Rng) -> Step {
         let is_write = rng.random_bool(0.5);
         let place = rng.random_range(0..self.in_use.len());
@@ -89,7 +89,7 @@ impl Transactions {
         self.step(key, is_write)
     }
 
-    /// What a read sees of a key to which these values were written.
+    /// Returns the result of reading a key after these writes.
     fn seen(&self, written: &[i64]) -> Value {
         if self.has_lists {
             return Value::vector(written.iter().copied().map(Value::Int).collect::<Vec<Value>>());
@@ -98,8 +98,8 @@ impl Transactions {
     }
 }
 
-impl Served for Transactions {
-    fn first_calls(&self) -> Vec<(Function, usize)> {
+impl SimulatedObject for Transactions {
+    fn setup_calls(&self) -> Vec<(Function, usize)> {
         Vec::new()
     }
 
@@ -112,12 +112,12 @@ impl Served for Transactions {
         }
         let steps: [Step; STEPS] = array::from_fn(|_| self.random_step(rng));
         let only_reads = steps.iter().all(|step| step.written.is_none());
-        let fate = if only_reads { Fate::Completes } else { Fate::drawn(self.crashed_per_mille, rng) };
+        let fate = if only_reads { Fate::Completes } else { Fate::random(self.crashed_per_mille, rng) };
         Call { function: Function::Transaction(steps), key: 0, fate, number }
     }
 
-    fn take_effect(&mut self, call: &Call) -> Answer {
-        let Function::Transaction(steps) = call.function else { return Answer::Done };
+    fn take_effect(&mut self, call: &Call) -> Response {
+        let Function::Transaction(steps) = call.function else { return Response::Done };
         let is_stale = self.open == Some(call.number) && self.completed + 1 == VIOLATION.len();
         let results = steps.map(|step| {
             self.written[step.key].extend(step.written);
@@ -125,7 +125,7 @@ impl Served for Transactions {
             let seen = if is_stale { &written[..1] } else { written };
             step.with(step.written.map_or_else(|| self.seen(seen), Value::Int))
         });
-        Answer::Seen(Value::vector(results))
+        Response::Observed(Value::vector(results))
     }
 
     fn complete(&mut self, call: &Call) {

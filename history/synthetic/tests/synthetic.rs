@@ -1,4 +1,4 @@
-//! What a synthetic history promises besides its verdict, which the tests of `labrys-checker` check.
+//! Properties of synthetic histories. Their verdicts are tested in `labrys-checker`.
 
 use labrys_history::{Completion, EventKind, History, Operation, write_json_lines};
 use labrys_seed::Seed;
@@ -8,10 +8,10 @@ const UNIQUE: Object = Object::Register { values: Values::Unique, has_cas: false
 const FIVE: Object = Object::Register { values: Values::Below(5), has_cas: true };
 
 fn recipe(object: Object, operations: usize, clients: usize) -> Recipe {
-    Recipe { object, operations, clients, keys: 1, crashed_per_mille: 0, violation_at_per_cent: None }
+    Recipe { object, operations, clients, keys: 1, crashed_per_mille: 0, violation_at_percent: None }
 }
 
-/// Small ones of every kind, with and without crashes and violations.
+/// Returns small register and queue recipes, with and without crashes.
 fn recipes() -> Vec<Recipe> {
     let mut recipes = Vec::new();
     for object in [UNIQUE, FIVE, Object::Queue] {
@@ -27,7 +27,7 @@ fn recipes() -> Vec<Recipe> {
     recipes
 }
 
-/// The same of the objects whose violations only a checker proves again.
+/// Returns recipes for the other objects, with and without a violation.
 fn plain_recipes() -> Vec<Recipe> {
     let objects = [
         (Object::Texts, 1),
@@ -41,21 +41,21 @@ fn plain_recipes() -> Vec<Recipe> {
         (Object::RwRegister, 3),
     ];
     let recipes = objects.into_iter().flat_map(|(object, keys)| {
-        [None, Some(50)].map(|violation_at_per_cent| Recipe {
+        [None, Some(50)].map(|violation_at_percent| Recipe {
             keys,
             crashed_per_mille: 50,
-            violation_at_per_cent,
+            violation_at_percent,
             ..recipe(object, 900, 5)
         })
     });
     recipes.collect()
 }
 
-/// Those of them that can be violated, at both places.
+/// Returns the [`recipes`] that are long enough for a violation, with one at 50% and at 90%.
 fn violated() -> Vec<Recipe> {
-    let roomy =
+    let long_enough =
         recipes().into_iter().filter(|recipe| recipe.operations >= 600 && recipe.crashed_per_mille < 1_000);
-    roomy.flat_map(|recipe| [50, 90].map(|at| Recipe { violation_at_per_cent: Some(at), ..recipe })).collect()
+    long_enough.flat_map(|recipe| [50, 90].map(|at| Recipe { violation_at_percent: Some(at), ..recipe })).collect()
 }
 
 fn history(recipe: Recipe, seed: u64) -> History {
@@ -69,7 +69,7 @@ fn text(history: &History) -> Vec<u8> {
 }
 
 #[test]
-fn equal_seeds_give_equal_bytes_and_other_seeds_others() {
+fn the_seed_determines_the_history() {
     for recipe in recipes().into_iter().chain(violated()).chain(plain_recipes()) {
         let bytes = text(&history(recipe, 7));
         assert_eq!(bytes, text(&history(recipe, 7)), "{recipe:?}");
@@ -78,19 +78,19 @@ fn equal_seeds_give_equal_bytes_and_other_seeds_others() {
 }
 
 #[test]
-fn the_bytes_of_a_seed_are_those_of_every_machine() {
-    // FNV-1a of the JSON Lines, recorded once: another number is another history, and figures cannot be compared any more.
+fn histories_match_their_golden_hashes() {
+    // Golden FNV-1a hashes. If a history changes, benchmark results are no longer comparable.
     let hash = |recipe: Recipe| {
         let bytes = text(&history(recipe, 1));
         bytes.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
         })
     };
-    let spoilt = |object, keys| {
+    let violating = |object, keys| {
         let plain = recipe(object, 2_000, 10);
-        Recipe { keys, crashed_per_mille: 50, violation_at_per_cent: Some(50), ..plain }
+        Recipe { keys, crashed_per_mille: 50, violation_at_percent: Some(50), ..plain }
     };
-    let hashes = [spoilt(UNIQUE, 1), spoilt(FIVE, 1), spoilt(FIVE, 7), spoilt(Object::Queue, 1)].map(hash);
+    let hashes = [violating(UNIQUE, 1), violating(FIVE, 1), violating(FIVE, 7), violating(Object::Queue, 1)].map(hash);
     assert_eq!(hashes, RECORDED);
 }
 
@@ -102,7 +102,7 @@ const RECORDED: [u64; 4] = [
 ];
 
 #[test]
-fn histories_are_well_formed_and_clients_never_rest() {
+fn histories_are_well_formed_and_use_all_clients() {
     for recipe in recipes().into_iter().chain(violated()).chain(plain_recipes()) {
         let history = history(recipe, 3);
         let events = history.events();
@@ -122,12 +122,12 @@ fn histories_are_well_formed_and_clients_never_rest() {
 }
 
 #[test]
-fn so_many_writes_crash_as_were_asked_for() {
+fn the_crash_rate_matches_the_recipe() {
     for object in [UNIQUE, FIVE, Object::Queue] {
         for (crashed_per_mille, expected) in [(0, 0..=0), (50, 300..=700), (1_000, 10_000..=10_000)] {
             let history = history(Recipe { crashed_per_mille, ..recipe(object, 20_000, 10) }, 5);
             let operations = history.operations();
-            // The first write of a register never crashes.
+            // A register's first write never crashes.
             let writes = operations.iter().skip(1).filter(|op| matches!(op.f(), "write" | "cas" | "enqueue"));
             let (crashed, others): (Vec<&Operation>, Vec<&Operation>) =
                 writes.partition(|op| matches!(op.completion(), Completion::Info { .. }));
@@ -138,7 +138,7 @@ fn so_many_writes_crash_as_were_asked_for() {
 }
 
 #[test]
-fn a_recipe_that_makes_no_history_is_an_error_that_says_why() {
+fn invalid_recipes_are_rejected() {
     let plain = recipe(FIVE, 100, 5);
     let error = |recipe: Recipe| recipe.history(Seed(1)).unwrap_err().to_string();
     assert_eq!(error(Recipe { clients: 0, ..plain }), "a history needs a client");
@@ -148,7 +148,7 @@ fn a_recipe_that_makes_no_history_is_an_error_that_says_why() {
         "the share of crashed operations is 1001, but it can be at most 1000"
     );
     assert_eq!(
-        error(Recipe { operations: 3, violation_at_per_cent: Some(50), ..plain }),
+        error(Recipe { operations: 3, violation_at_percent: Some(50), ..plain }),
         "3 operations of 5 clients leave no room for a violation at 50%"
     );
     let one_value = Object::Register { values: Values::Below(1), has_cas: true };

@@ -95,7 +95,7 @@ impl Row {
             clients: self.clients,
             keys: self.keys,
             crashed_per_mille: self.crashed_per_mille,
-            violation_at_per_cent: self.stale_at_per_cent,
+            violation_at_percent: self.stale_at_per_cent,
         }
     }
 

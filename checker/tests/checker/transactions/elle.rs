@@ -1,6 +1,7 @@
-//! Histories of Elle's unit tests and of elle-cli, where they are at hand, with the answers that these programs give.
+//! Compares our verdicts with those of Elle's unit tests and of elle-cli, on their histories.
 //!
-//! A file of a unit test begins with the options of that test and its results, each in a comment: `;; opts {:consistency-models [:serializable]}`.
+//! A unit test's file starts with comments that hold its options and results: `;; opts {:consistency-models
+//! [:serializable]}`.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -15,21 +16,21 @@ use labrys_history::{Details, EventKind, History, ReadOptions, Value, read_histo
 
 use super::{anomalies, check_operations, level, names};
 
-/// Files with another answer, and why.
-const OTHERWISE: [(&str, &str); 3] = [
+/// Files on which we deliberately disagree, with the reason.
+const DISAGREEMENTS: [(&str, &str); 3] = [
     ("rw-register/checker-test-01.edn", STALE),
     ("elle-cli/elle/rw-register.edn", STALE),
     ("elle-cli/elle/rw-register.json", STALE),
 ];
 
 const STALE: &str =
-    "a value that no transaction wrote is read after another one was written: no anomaly, but a stale read";
+    "an unwritten initial value is read after a write: a stale read, which Elle does not report";
 
-/// A line of the manifest about transactions.
+/// A manifest row for a transactional history.
 struct Row {
     file: PathBuf,
     data: DataModel,
-    /// Whether only serializability was asked for.
+    /// Whether the expected verdict is for plain serializability.
     is_serializable: bool,
     verdict: String,
 }
@@ -39,11 +40,11 @@ fn text(path: &Path) -> Option<String> {
     std::fs::read_to_string(path).ok()
 }
 
-/// The rows but for those of [`OTHERWISE`], or nothing, said aloud, on a machine that has none.
+/// Returns the rows, except [`DISAGREEMENTS`]. Without the corpus, prints a notice and returns none.
 fn rows() -> Vec<Row> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
     let Some(manifest) = text(&directory.join("MANIFEST.tsv")) else {
-        // Not the macro, whose words a test that passes keeps to itself.
+        // `eprintln!` would be captured by the test harness.
         let skipped = "SKIPPED: Elle's histories, for there is no ../shared/histories beside this checkout\n";
         let _ = std::io::stderr().write_all(skipped.as_bytes());
         return Vec::new();
@@ -54,7 +55,7 @@ fn rows() -> Vec<Row> {
             panic!("a short row: {line}")
         };
         let data = DataModel::named(model.split(' ').next()?).filter(|_| format != "awdit-text")?;
-        if OTHERWISE.iter().any(|(other, _)| file.ends_with(other)) {
+        if DISAGREEMENTS.iter().any(|(other, _)| file.ends_with(other)) {
             return None;
         }
         let is_serializable = against == "serializable" || model.ends_with("(serializable)");
@@ -74,7 +75,7 @@ fn isolation(data: DataModel, level: Level) -> Isolation {
 }
 
 #[test]
-fn every_history_of_other_programs_has_their_verdict() {
+fn verdicts_match_the_manifest() {
     for row in rows().iter().filter(|row| !row.file.to_string_lossy().contains("/unit/")) {
         let asked = if row.is_serializable { level("serializable") } else { Level::default() };
         let verdict = check_operations(&read(row), isolation(row.data, asked));
@@ -83,17 +84,17 @@ fn every_history_of_other_programs_has_their_verdict() {
     }
 }
 
-/// Levels that Elle has only without the order of sessions.
+/// Levels that Elle has only without session order.
 const SESSIONS: [&str; 3] = ["strong-session-read-atomic", "strong-session-causal", "strong-session-prefix"];
 
 /// The options and the results of a unit test.
 struct UnitTest {
-    /// The levels that were asked for.
+    /// The requested levels.
     levels: Vec<Level>,
-    /// The anomalies that were asked for by name.
+    /// The anomalies requested by name.
     wanted: BTreeSet<String>,
     assumption: Assumption,
-    /// By position, the number that the database has given to a transaction.
+    /// The database's sequence number for each transaction, by position.
     transaction_order: Vec<(Value, Value)>,
     valid: Value,
     found: BTreeSet<String>,
@@ -106,7 +107,7 @@ fn words(value: Option<&Value>) -> BTreeSet<String> {
     values.map(|value| value.as_text().expect("a keyword").to_owned()).collect()
 }
 
-/// The same names as in our tables.
+/// Returns our canonical names for the levels.
 fn levels(value: Option<&Value>) -> BTreeSet<String> {
     words(value).iter().map(|name| level(name).name().to_owned()).collect()
 }
@@ -120,7 +121,7 @@ impl UnitTest {
         let options = header("opts");
         let is_set = |name: &str| options.get(name) == Some(&Value::Bool(true));
         let mut found = words(Some(&header("anomaly-types")));
-        // Not an anomaly: nothing was checked.
+        // This means that nothing was checked; it is not an anomaly.
         found.remove("empty-transaction-graph");
         UnitTest {
             levels: match options.get("consistency-models") {
@@ -144,7 +145,7 @@ impl UnitTest {
         }
     }
 
-    /// The history with the numbers of its transactions, which Labrys expects in their completions.
+    /// Adds the transactions' sequence numbers to their completions, where Labrys expects them.
     fn numbered(&self, history: History) -> History {
         let order_by = history.order_by();
         let mut events = history.into_events();
@@ -158,8 +159,8 @@ impl UnitTest {
         History::from_validated(events).ordered_by(order_by)
     }
 
-    /// The level that asks for no order that the test does not ask for.
-    fn reach(&self) -> Level {
+    /// Returns the serializable level with exactly the session and real-time orders that the test requests.
+    fn level_to_check(&self) -> Level {
         let asks_for = |order: &str| self.levels.iter().any(|asked| asked.included().contains(level(order)));
         level(match (asks_for("strong-read-uncommitted"), asks_for("strong-session-read-uncommitted")) {
             (true, _) => "strict-serializable",
@@ -168,9 +169,9 @@ impl UnitTest {
         })
     }
 
-    /// The anomalies of a verdict that the test asks for.
-    fn asked_for(&self, verdict: &CheckVerdict) -> BTreeSet<String> {
-        let mut asked_for = BTreeSet::new();
+    /// Returns the verdict's anomalies that the test requests.
+    fn requested(&self, verdict: &CheckVerdict) -> BTreeSet<String> {
+        let mut requested = BTreeSet::new();
         for evidence in &verdict.evidence {
             let Evidence::Anomaly(anomaly) = evidence else { panic!("{evidence:?}") };
             let violates =
@@ -178,14 +179,14 @@ impl UnitTest {
             if self.levels.iter().any(violates)
                 || self.wanted.iter().any(|wanted| is_a(&anomaly.name, wanted))
             {
-                asked_for.insert(anomaly.name.clone());
+                requested.insert(anomaly.name.clone());
             }
         }
-        asked_for
+        requested
     }
 }
 
-/// Whether an anomaly is a case of another one.
+/// Returns whether the anomaly `name` is a special case of `wanted`.
 fn is_a(name: &str, wanted: &str) -> bool {
     match wanted {
         "G1" => {
@@ -198,7 +199,7 @@ fn is_a(name: &str, wanted: &str) -> bool {
 }
 
 #[test]
-fn every_unit_test_of_elles_has_its_anomalies_and_its_levels() {
+fn anomalies_and_levels_match_elles_unit_tests() {
     let mut tests = 0;
     for row in rows().iter().filter(|row| row.file.to_string_lossy().contains("/unit/")) {
         let name = row.file.display().to_string();
@@ -210,17 +211,17 @@ fn every_unit_test_of_elles_has_its_anomalies_and_its_levels() {
                 Isolation { assumption: test.assumption, ..isolation(row.data, level) },
             )
         };
-        let verdict = checked(test.reach());
-        assert_eq!(test.asked_for(&verdict), test.found, "{name}: {:?}", anomalies(&verdict));
+        let verdict = checked(test.level_to_check());
+        assert_eq!(test.requested(&verdict), test.found, "{name}: {:?}", anomalies(&verdict));
         if test.valid != Value::Bool(true) {
             assert_eq!(names(&verdict, "not"), test.not, "{name}");
-            // Elle does not know these.
+            // Elle does not have these levels.
             let mut also_not = names(&verdict, "also-not");
             also_not.retain(|level| !SESSIONS.contains(&level.as_str()));
             assert_eq!(also_not, test.also_not, "{name}");
         }
         match &test.valid {
-            // Nothing depends on anything, whatever is asked.
+            // The dependency graph is empty, so the verdict is unknown at any level.
             Value::Keyword(_) => {
                 assert_eq!(checked(level("read-uncommitted")).validity, Validity::Unknown, "{name}");
             }
