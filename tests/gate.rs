@@ -235,7 +235,7 @@ fn malformed_messages_are_set_aside_and_the_worker_goes_on() {
     for log in [&worker_log, &submit_log] {
         eventually(60, "two messages are set aside", || {
             let text = fs::read_to_string(log).unwrap();
-            if text.matches("set aside a malformed message (moved to").count() == 2 {
+            if text.matches("rejected a malformed message (moved to").count() == 2 {
                 Ok(())
             } else {
                 Err(text)

@@ -52,7 +52,7 @@ fn explore_counts_states_and_draws_a_violation() {
     let drawn = fs::read_to_string(directory.path().join("found.svg")).unwrap();
     assert!(drawn.contains("election-safety violated with quorum-off-by-one, in 2 steps"));
     explore("--states 100").expect_code(UNKNOWN);
-    explore("--nodes 5").expect_code(USAGE).expect_words(&["2 or 3 can"]);
+    explore("--nodes 5").expect_code(USAGE).expect_words(&["use 2 or 3"]);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_scenario_file_runs_and_an_invalid_step_is_rejected() {
     run(script).expect_code(0);
     run("start all\nelect n4")
         .expect_code(USAGE)
-        .expect_words(&["step 2: `n4` is none of the nodes n1 to n3"]);
+        .expect_words(&["step 2: `n4` is not a node. Use n1 to n3"]);
 }
 
 #[test]

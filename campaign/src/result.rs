@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_directory_has_the_operations_that_show_a_violation() {
+    fn violations_list_their_operations() {
         let out = tempfile::tempdir().expect("a directory");
         let directory = RunDirectory::create(out.path(), "a", SystemTime::UNIX_EPOCH, Seed(1)).expect("made");
         directory.write_config(&TestConfig::defaults()).expect("written");
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn each_anomaly_that_the_level_excludes_is_a_violation_once() {
+    fn each_forbidden_anomaly_is_one_violation() {
         let lost = || anomaly("lost-update", "snapshot-isolation");
         let other = || Evidence::Broken { message: "two leaders".to_owned(), events: Vec::new() };
         assert_eq!(names(Vec::new()), ["isolation"]);

@@ -106,7 +106,8 @@ impl Series {
         })
     }
 
-    /// Drops the results after the one that stopped the series. How many of those had started depends on the number of jobs.
+    /// Drops the results after the one that stopped the series, since their number depends on the number of
+    /// jobs.
     pub(crate) fn truncate(&self, results: &mut Vec<RunResult>) {
         if let Some(last) = results.iter().position(|result| self.stops_at(result)) {
             results.truncate(last + 1);

@@ -1,8 +1,8 @@
-//! How much a check of linearizability does:
-//! `cargo bench -p labrys-checker --bench linearizable [-- FILTER [auto|general|depth|breadth [MIB [MS]]]]` prints a table.
+//! Benchmarks the linearizability checker and prints a table: `cargo bench -p labrys-checker --bench
+//! linearizable [-- FILTER [auto|general|depth|breadth [MIB [MS]]]]`.
 //!
-//! The histories are those of `cargo xtask bench check`, named `KIND/OPERATIONS/CLIENTS/CRASHED PER MILLE/PLACE OF THE VIOLATION`.
-//! Configurations are the same on every machine.
+//! The histories are those of `cargo xtask bench check`, named `KIND/OPERATIONS/CLIENTS/CRASHED PER
+//! MILLE/VIOLATION POSITION`. The number of configurations is machine-independent.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use labrys_checker::{Budget, CheckConfig, check};
 use labrys_seed::Seed;
 use labrys_synthetic::{Object, Recipe, Values};
 
-/// The rows: a name, a model, and how the history is made.
+/// Returns the name, model and recipe of each benchmark.
 fn rows() -> Vec<(String, &'static str, Recipe)> {
     let mut rows = Vec::new();
     let mut add = |kind: &str, operations, clients, crashed_per_mille, violation_at_percent| {
@@ -22,24 +22,24 @@ fn rows() -> Vec<(String, &'static str, Recipe)> {
         let object = Object::Register { values, has_cas };
         let keys = if kind == "keyed" { 30 } else { 1 };
         let recipe = Recipe { object, operations, clients, keys, crashed_per_mille, violation_at_percent };
-        let place = violation_at_percent.map_or("valid".to_owned(), |place| format!("{place}%"));
-        let name = format!("{kind}/{operations}/{clients}/{crashed_per_mille}/{place}");
+        let position = violation_at_percent.map_or("valid".to_owned(), |position| format!("{position}%"));
+        let name = format!("{kind}/{operations}/{clients}/{crashed_per_mille}/{position}");
         rows.push((name, model, recipe));
     };
-    for place in [None, Some(50), Some(90)] {
+    for position in [None, Some(50), Some(90)] {
         for kind in ["unique", "five"] {
             for clients in [5, 10, 15, 20, 40] {
-                add(kind, 1_000, clients, 0, place);
+                add(kind, 1_000, clients, 0, position);
             }
-            add(kind, 10_000, 10, 0, place);
-            add(kind, 100_000, 5, 0, place);
-            add(kind, 2_000, 5, 20, place);
-            add(kind, 2_000, 10, 50, place);
+            add(kind, 10_000, 10, 0, position);
+            add(kind, 100_000, 5, 0, position);
+            add(kind, 2_000, 5, 20, position);
+            add(kind, 2_000, 10, 50, position);
         }
-        // What the harness makes: 30 s at 2,000 operations a second on thirty keys.
+        // A typical run of the harness: 30 s at 2,000 operations per second on thirty keys.
         for crashed_per_mille in [0, 5, 20] {
-            add("keyed", 60_000, 10, crashed_per_mille, place);
-            add("keyed", 60_000, 150, crashed_per_mille, place);
+            add("keyed", 60_000, 10, crashed_per_mille, position);
+            add("keyed", 60_000, 150, crashed_per_mille, position);
         }
     }
     rows
@@ -60,7 +60,7 @@ fn main() {
         Some("breadth") => Algorithm::BreadthFirst,
         Some(other) => panic!("{other}: auto, general, depth or breadth"),
     };
-    let mut number = |usual: u64| arguments.next().map_or(usual, |text| text.parse().expect("a number"));
+    let mut number = |default: u64| arguments.next().map_or(default, |text| text.parse().expect("a number"));
     let (memory, time) = ((number(1 << 10) as usize) << 20, Duration::from_millis(number(10_000)));
     println!("{:<28} {:<8} {:>10} {:>15} {:>8}", "history", "verdict", "ms", "configurations", "held MiB");
     for (name, model, recipe) in rows().into_iter().filter(|(name, ..)| name.contains(&filter)) {

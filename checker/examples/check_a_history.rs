@@ -1,6 +1,6 @@
-//! A history made in Rust, checked: `cargo run -p labrys-checker --example check_a_history`.
+//! Builds a history in Rust and checks it: `cargo run -p labrys-checker --example check_a_history`.
 //!
-//! Two clients share a queue. Client 0 puts in 1 and then 2; client 1 takes out 2 although 1 came first.
+//! Two clients share a queue. Client 0 enqueues 1 and then 2; client 1 dequeues 2 first, which violates FIFO.
 
 use labrys_checker::{CheckConfig, check, verdict::Validity};
 use labrys_history::{Event, EventKind, History, Process, Value};

@@ -1,12 +1,12 @@
-//! A model of one's own: `cargo run -p labrys-checker --example own_model`.
+//! Defines a custom model: `cargo run -p labrys-checker --example own_model`.
 //!
-//! A ticket machine: each `take` returns the number after the one before. The whole specification is [`Model::step`].
+//! A ticket machine: each `take` returns the next number. [`Model::step`] is the whole specification.
 
 use labrys_checker::linearizable::{Completed, Decision, Interval, decide};
 use labrys_checker::{Context, Meaning, Model, ModelError};
 use labrys_history::{Completion, Operation};
 
-/// A `take` and the ticket that it returned; `None` if nobody saw it.
+/// A `take` and its ticket; `None` if the result is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Take(Option<i64>);
 
@@ -25,12 +25,12 @@ impl Model for TicketMachine {
         1
     }
 
-    /// How a history says it; [`decide`] below is given calls, and does not ask.
+    /// Interprets an operation of a history. [`decide`] takes calls directly and does not use this.
     fn meaning(&self, operation: &Operation) -> Result<Meaning<Take>, ModelError> {
         Ok(match operation.completion() {
             Completion::Ok { value, .. } => Meaning::Completed(Take(value.as_int())),
             Completion::Fail { .. } => Meaning::Nothing,
-            // Perhaps a ticket came out after all.
+            // The operation may have consumed a ticket.
             Completion::Info { .. } => Meaning::Crashed(Take(None)),
         })
     }
@@ -39,7 +39,7 @@ impl Model for TicketMachine {
         take.0.is_none_or(|taken| taken == next).then_some(next + 1)
     }
 
-    /// Only asked when `step` refuses a call, which is when somebody reads the reason.
+    /// Explains why `step` rejected a call. Used only for counterexamples.
     fn refusal(&self, next: &i64, take: &Take) -> String {
         format!("took ticket {}, but the next one is {next}", take.0.unwrap_or_default())
     }
@@ -54,7 +54,7 @@ impl Model for TicketMachine {
 }
 
 fn main() {
-    // Three takes: the second begins when the first is over; the third runs along with both, and nobody saw its ticket.
+    // Three takes: two sequential ones, and a concurrent one with an unknown result.
     let take = |operation, ticket, invoked_at, completed_at: Option<u64>| Interval {
         call: Take(ticket),
         operation,

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn any_of_several_reasons_is_enough() {
+    fn any_sufficient_subset_is_accepted() {
         let items: Vec<u32> = (0..20).collect();
         let found =
             minimise(&items, &mut |subset| Some(subset.contains(&5) || subset.iter().sum::<u32>() > 100));

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_is_that_of_a_stable_sort() {
+    fn matches_a_stable_sort() {
         for number in 0..500 {
             let mut rng = Seed(0x50f7).fork_index(number).rng();
             let length = rng.random_range(0..60);

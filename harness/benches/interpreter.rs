@@ -26,7 +26,7 @@ fn register(threads: usize) -> BoxGenerator {
         time_limit_ms: u64::MAX / 2_000_000,
         ..WorkloadOptions::default()
     };
-    let workload = labrys_workloads::build("register", &options).expect("the options are right");
+    let workload = labrys_workloads::build("register", &options).expect("valid options");
     workload.generator.limit(OPERATIONS).boxed()
 }
 
@@ -34,7 +34,7 @@ fn recorder(directory: &Path, clock: MonotonicClock) -> Recorder {
     let path = directory.join("history.jsonl");
     // The file does not exist in the first round.
     let _ = std::fs::remove_file(&path);
-    Recorder::create(path, clock).expect("the directory can be written")
+    Recorder::create(path, clock).expect("a writable directory")
 }
 
 /// Client programs that respond immediately: the minimum cost of clients in other languages.
@@ -105,7 +105,7 @@ fn best(round: impl FnMut(usize) -> f64) -> f64 {
 fn main() {
     let asked: Vec<usize> = std::env::args().skip(1).filter_map(|argument| argument.parse().ok()).collect();
     let threads = if asked.is_empty() { vec![1, 10, 100, 1000] } else { asked };
-    let directory = tempfile::tempdir().expect("there is a directory for temporary files");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let two = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let two = two.expect("a runtime starts");
     let baseline = best(|_| bare(&two, directory.path()));

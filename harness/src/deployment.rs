@@ -123,7 +123,7 @@ fn set_up(
         disk_faults,
         observer_address: testbed.netns.as_ref().map(|_| OBSERVER_ADDRESS.into()),
         clients_log,
-        has_uploaded_files: machines.is_some() && system.description.needs_its_directory(),
+        has_uploaded_files: machines.is_some() && system.description.needs_description_directory(),
         running: (config.testbed == ATTACHED).then(|| running_cluster(config)),
     };
     let start_disks = || {

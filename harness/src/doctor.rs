@@ -60,11 +60,11 @@ const REQUIREMENTS: &[Requirement] = &[
     ("xt_TEE", "packet duplication", false, || {
         rule("xt_TEE", &["-t", "mangle", "-j", "TEE", "--gateway", UNUSED_ADDRESS])
     }),
-    ("nfqueue", "packet delay, reordering and corruption, and limits of the bandwidth", false, queue),
+    ("nfqueue", "packet delay, reordering and corruption, and bandwidth limits", false, queue),
     ("ipt_REJECT", "connection resets", false, || {
         rule("ipt_REJECT", &["-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset"])
     }),
-    ("prlimit", "limits of file descriptors and memory", false, || {
+    ("prlimit", "file descriptor and memory limits", false, || {
         attempt("prlimit", &["--nofile=64:", "true"], "sudo apt-get install util-linux")?;
         Ok("limited the open files of a program".to_owned())
     }),
@@ -93,7 +93,7 @@ fn network_namespaces() -> ProbeResult {
     let removed = attempt("ip", &["netns", "delete", name], INSTALL)
         .and_then(|_| attempt("ip", &["link", "delete", "labrys-bridge"], INSTALL));
     linked.and(bridged).and(removed)?;
-    Ok("created one with a link to it, and a bridge".to_owned())
+    Ok("created a namespace, a veth pair and a bridge".to_owned())
 }
 
 const INSTALL_IPTABLES: &str = "sudo apt-get install iptables";
@@ -126,13 +126,13 @@ fn partition(content_only: bool, fix: &str) -> ProbeResult {
 fn fuse() -> ProbeResult {
     const FIX: &str = "sudo modprobe fuse. In a container, add `--device /dev/fuse`. Without root, Linux 4.18 or newer is needed, and `sudo chmod 666 /dev/fuse`";
     disk(DiskKind::Fuse).map_err(|detail| missing(detail, FIX))?;
-    Ok("mounted a disk for faults, and wrote a file to it".to_owned())
+    Ok("mounted a fault-injecting disk and wrote a file to it".to_owned())
 }
 
 fn ext4() -> ProbeResult {
     const FIX: &str = "sudo apt-get install e2fsprogs; sudo modprobe loop. Run labrys as root, outside of user namespaces. In a container, add the loop devices";
     disk(DiskKind::Ext4).map_err(|detail| missing(detail, FIX))?;
-    Ok("mounted an ext4 from a loop device, and wrote a file to it".to_owned())
+    Ok("mounted ext4 on a loop device and wrote a file to it".to_owned())
 }
 
 /// Mounts a disk as the runner does, writes a file to it, and unmounts it.
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn the_simulator_lacks_nothing_and_remote_machines_are_assumed_to() {
+    fn no_family_is_missing_in_the_simulator_or_over_ssh() {
         assert_eq!(missing_families(SIMULATOR), []);
         assert_eq!(missing_families("ssh"), [Family::Disk, Family::PowerCut, Family::Network]);
     }

@@ -68,7 +68,7 @@ pub(crate) async fn liveness(
     let seconds = begin.elapsed().as_secs_f64();
     let message = match &leader {
         Some(leader) if targets_leader => {
-            format!("{}, and {leader} led after {seconds:.1} s", cut.describe(&node))
+            format!("{}, and {leader} became the leader after {seconds:.1} s", cut.describe(&node))
         }
         Some(leader) => format!(
             "{}, and {leader} stayed the leader for {:.1} s",

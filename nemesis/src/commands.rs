@@ -40,7 +40,7 @@ pub struct NodeCommand {
 #[serde(
     untagged,
     deny_unknown_fields,
-    expecting = "a command line (a list of words), or a table with `run` and perhaps `undo` and `verify`"
+    expecting = "a command (a list of arguments), or a table with `run` and optional `undo` and `verify`"
 )]
 enum RawCommand {
     Line(CommandLine),
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_a_line_or_a_table_and_is_filled_in_for_a_node() {
+    fn commands_parse_from_arrays_or_tables_and_expand_node_variables() {
         let line: NodeCommand = serde_json::from_str(r#"["ask", "{address}:7", "{other}"]"#).unwrap();
         let table: NodeCommand =
             serde_json::from_str(r#"{"run": ["ask", "{address}:7", "{other}"]}"#).unwrap();

@@ -234,7 +234,7 @@ fn parse(path: &Path, content: &[u8]) -> Result<JournalState, JournalError> {
         match rewritten(&entry, reveal).map_err(|error| FileError::new(path, error))? {
             Entry::Run(run) => state.run = Some(run),
             _ if state.run.is_none() => {
-                return Err(FileError::new(path, "it does not begin with a run").into());
+                return Err(FileError::new(path, "the run header is missing").into());
             }
             Entry::Daemons { daemons } => state.daemons.extend(daemons),
             Entry::Intent { fault_id, resolved } => {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_outstanding_from_its_intent_to_its_undoing() {
+    fn a_fault_is_outstanding_from_intent_to_undo() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("journal.jsonl");
         let (mut journal, state) = open(&path);

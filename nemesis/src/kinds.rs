@@ -209,7 +209,7 @@ impl FromStr for FaultKind {
         let target = target.map(str::parse::<Target>).transpose().map_err(|problem| unknown(&problem))?;
         let kind = FaultKind { spec, target };
         if kind.target.is_some() && !kind.takes_target() {
-            return Err(format!("`{text}`: `{name}` chooses its nodes itself; leave the target out"));
+            return Err(format!("`{text}`: `{name}` takes no target"));
         }
         Ok(kind)
     }
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn every_name_is_unique_and_parses_to_its_own_row_and_begins_with_its_family() {
+    fn names_are_unique_round_trip_and_start_with_their_family() {
         let names: BTreeSet<_> = FaultKind::all().map(|kind| kind.to_string()).collect();
         assert_eq!(names.len(), FaultKind::all().count());
         let mut rng = Seed(1).rng();
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_about_faults_has_every_kind() {
+    fn every_kind_is_documented() {
         let page = include_str!("../../docs/faults.md");
         for kind in FaultKind::all().skip(1) {
             // After a family's first kind, the others may be listed by suffix only.
@@ -306,9 +306,9 @@ mod tests {
             }
         }
         for (kind, problem) in [
-            ("partition-ring:leader", "chooses its nodes itself"),
-            ("kill-rolling:leader", "chooses its nodes itself"),
-            ("none:leader", "chooses its nodes itself"),
+            ("partition-ring:leader", "takes no target"),
+            ("kill-rolling:leader", "takes no target"),
+            ("none:leader", "takes no target"),
             ("kill:leader +", "`leader +` is not a target"),
         ] {
             let error = kind.parse::<FaultKind>().unwrap_err();

@@ -60,7 +60,7 @@ pub use host::{DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, Proc
 pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};
 pub use kinds::FaultKind;
 pub use lines::FileError;
-pub use packets::{MOST_BACKLOG_MS, grown_delay_ms, hold_packets};
+pub use packets::{MAX_BACKLOG_MS, grown_delay_ms, hold_packets};
 pub use planner::{MINIMUM_INTERVAL_MS, PlanConfig, Schedule, Scheduled, kinds_without_faults, plan};
 pub use poll::Timeouts;
 pub use protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};

@@ -10,7 +10,7 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 #[error("{location}: {detail}")]
 pub struct FileError {
-    /// The path, and perhaps a line number.
+    /// The path, with an optional line number.
     location: String,
     detail: String,
 }

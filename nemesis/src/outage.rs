@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_keeps_to_its_budget_and_makes_use_of_it() {
+    fn a_plan_uses_its_outage_budget_without_exceeding_it() {
         let names =
             "kill:all,kill:leader,pause:majority,partition:leader,partition-halves,power-cut:one,network";
         let mut max_ms = 0;
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_is_left_in_most_plans_also_one_that_hits_all_nodes() {
+    fn most_plans_keep_every_kind_even_one_that_hits_all_nodes() {
         for kind in ["kill:all", "kill:leader", "pause:majority", "partition-client-replies:leader"] {
             let with = (0..50).filter(|seed| !plan(Seed(*seed), &config(kind, 5)).faults.is_empty());
             assert!(with.count() > 45, "{kind}");
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_comes_whole_or_not_at_all_and_no_other_fault_takes_a_node_meanwhile() {
+    fn sequences_are_planned_atomically_and_exclusively() {
         let (mut sequences, mut others) = (0, 0);
         for seed in 0..20 {
             let config = config("power-cut-staggered,kill:leader,pause:majority,clock-skew", 5);
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_is_as_many_nodes_as_it_can_be() {
+    fn a_target_counts_as_its_maximum_size() {
         for (target, expected) in [
             ("one", 1),
             ("minority", 2),

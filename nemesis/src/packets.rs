@@ -47,7 +47,7 @@ const REORDERED_MS: u64 = 20;
 const MAX_QUEUE_LENGTH: u32 = 65_536;
 
 /// Maximum queueing delay under a bandwidth limit. Packets that would wait longer are dropped.
-pub const MOST_BACKLOG_MS: u64 = 500;
+pub const MAX_BACKLOG_MS: u64 = 500;
 
 /// Size of an IPv6 header without extensions.
 const IPV6_HEADER_BYTES: usize = 40;
@@ -100,7 +100,7 @@ impl RateLimiter {
             return Some(now);
         }
         let begins = self.free_at.max(now);
-        if begins - now > Duration::from_millis(MOST_BACKLOG_MS) {
+        if begins - now > Duration::from_millis(MAX_BACKLOG_MS) {
             return None;
         }
         // kbit/s equals bits per millisecond.
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_are_late_by_one_to_two_delays_and_reordered_ones_by_more() {
+    fn delays_are_jittered_and_reordered_packets_wait_longer() {
         let late = holds(100, 0, 0);
         assert!(late.iter().all(|ms| (100..=200).contains(ms)));
         assert!(late.iter().any(|ms| *ms < 110) && late.iter().any(|ms| *ms > 190), "{late:?}");

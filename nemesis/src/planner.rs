@@ -5,7 +5,7 @@
 //! overlap freely. A window has one fault, or a sequence of faults. Each kind draws from its own random stream, so adding a kind
 //! does not change the faults of the others.
 //!
-//! Log-uniform faults are frequent, so their kinds take turns: about [`KINDS_AT_ONCE`] random kinds are active in each *episode*.
+//! Log-uniform faults are frequent, so their kinds take turns: about [`MEAN_ACTIVE_KINDS`] random kinds are active in each *episode*.
 //! A run then covers many combinations, and the nemesis can keep up. In this mode, adding a kind takes turns from the others.
 //!
 //! Without an outage budget, every kind that the cluster size allows gets at least one fault, provided that
@@ -36,7 +36,7 @@ use crate::trigger::Trigger;
 pub const MINIMUM_INTERVAL_MS: u64 = 20;
 
 /// Mean number of log-uniform kinds that are active in an episode. In the simulator, two find as many defects as eight.
-const KINDS_AT_ONCE: u64 = 3;
+const MEAN_ACTIVE_KINDS: u64 = 3;
 
 /// With fewer kinds of sequences than this, rests are longer, to leave time for the other kinds.
 const SEQUENCES_FILLING_A_RUN: usize = 4;
@@ -204,7 +204,7 @@ impl Timing {
     fn has_turn(self, seed: Seed, kinds: usize, time_ms: u64) -> bool {
         let Timing::LogUniform(ms) = self else { return true };
         let episode = time_ms / ms.saturating_mul(EPISODE_FAILOVERS);
-        seed.fork_index(episode).rng().random_range(0..kinds as u64) < KINDS_AT_ONCE
+        seed.fork_index(episode).rng().random_range(0..kinds as u64) < MEAN_ACTIVE_KINDS
     }
 }
 
@@ -444,7 +444,7 @@ mod tests {
     ];
 
     #[test]
-    fn around_a_failover_faults_are_of_every_scale_and_a_kind_can_have_its_own_interval() {
+    fn log_uniform_durations_span_all_scales_unless_a_kind_has_an_interval() {
         let intervals_ms = BTreeMap::from([("pause".to_owned(), 2_000)]);
         let by_failover =
             PlanConfig { failover_ms: 300, intervals_ms, ..config("kill:leader,pause", 0, 600_000) };
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn many_kinds_of_any_scale_take_turns_and_have_no_more_faults_than_three() {
+    fn many_kinds_take_turns_at_the_fault_rate_of_three() {
         let faults =
             |names| plan(Seed(5), &PlanConfig { failover_ms: 300, ..config(names, 0, 600_000) }).faults;
         let few = faults("kill,pause,partition");
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn within_a_budget_nearly_every_run_has_each_kind_of_sequence_also_the_costly_ones() {
+    fn nearly_every_run_has_each_sequence_despite_the_budget() {
         let names = "pause-partitioned,kill-election,power-cut-staggered,power-cut-syncing,power-cut-loop,clock-partitioned,\
                      disk-error-power-cut,membership-partitioned,partition:leader,kill:leader";
         let config = PlanConfig { failover_ms: 300, outage_percent: 30, ..config(names, 0, 30_000) };
@@ -598,7 +598,7 @@ mod tests {
     }
 
     #[test]
-    fn another_kind_leaves_the_faults_of_the_others_as_they_were() {
+    fn adding_a_kind_does_not_change_the_other_faults() {
         let alone = plan(Seed(9), &config("kill", 2_000, 60_000));
         let together = plan(Seed(9), &config("partition,kill,pause:leader", 2_000, 60_000));
         let kills = together.faults.into_iter().filter(|fault| fault.fault.family().name() == "kill");
@@ -611,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn fault_free_periods_of_no_length_and_absurd_numbers_are_accepted() {
+    fn empty_fault_free_periods_and_extreme_values_are_accepted() {
         let no_fault_free_periods = PlanConfig { fault_free_ms: 0, ..config("kill", 1_000, 60_000) };
         assert!(plan(Seed(1), &no_fault_free_periods).faults.len() > 10);
         let huge = PlanConfig { interval_ms: u64::MAX, ..config("kill", 1, u64::MAX) };

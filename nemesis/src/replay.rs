@@ -124,7 +124,7 @@ impl FaultList {
             return None;
         };
         let exists = usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
-        (!exists).then(|| format!("after: fault {other} is not another one of the {}", self.0.len()))
+        (!exists).then(|| format!("after: fault {other} is not one of the other faults (the list has {})", self.0.len()))
     }
 
     /// Returns the families of the faults.
@@ -224,7 +224,7 @@ drift-percent = -50
 "#;
 
     #[test]
-    fn every_form_of_a_plan_is_read_and_written_as_it_was() {
+    fn every_plan_format_round_trips() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("faults.toml");
         std::fs::write(&path, PLAN).unwrap();
@@ -250,7 +250,7 @@ drift-percent = -50
     }
 
     #[test]
-    fn the_first_impossible_fault_is_named_with_its_place() {
+    fn the_first_invalid_fault_is_reported_with_its_position() {
         let mut list = list();
         assert_eq!(list.first_out_of_range(), None);
         let nobody = Fault::Kill { target: Target::Named(Vec::new()) };
@@ -259,7 +259,7 @@ drift-percent = -50
         let after = Some(TriggerEvent::FaultUndone(3));
         list.0[2] = TimedFault { after, ..TimedFault::at(70, 5, Fault::Kill { target: Target::All }) };
         let problem = list.first_out_of_range().unwrap();
-        assert!(problem.contains("after: fault 3 is not another one of the 3"), "{problem}");
+        assert!(problem.contains("after: fault 3 is not one of the other faults (the list has 3)"), "{problem}");
     }
 
     #[test]

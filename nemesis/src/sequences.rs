@@ -325,7 +325,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_part_lasts_and_lies_in_its_window_in_order(
+        fn steps_are_non_empty_ordered_and_within_their_window(
             seed in any::<u64>(), node_count in 1..10_usize, duration_ms in 1..200_000_u64
         ) {
             for (name, generate) in sequences() {
@@ -362,7 +362,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flapping_partition_comes_and_goes_with_the_same_nodes(seed in any::<u64>(), node_count in 2..10_usize) {
+        fn a_flapping_partition_always_cuts_the_same_nodes(seed in any::<u64>(), node_count in 2..10_usize) {
             let parts = flapping(&mut Seed(seed).rng(), Window { node_count, duration_ms: 5_000 });
             prop_assert!(parts.len() >= 6, "{parts:?}");
             for pair in parts.windows(2) {
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_node_is_never_cut_off_and_a_window_of_a_millisecond_is_survived() {
+    fn sequences_handle_a_single_node_and_a_one_millisecond_window() {
         for (name, generate) in sequences() {
             let of =
                 |node_count, duration_ms| generate(&mut Seed(1).rng(), Window { node_count, duration_ms });

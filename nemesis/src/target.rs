@@ -171,7 +171,7 @@ impl FromStr for Target {
         let target = tokens.target().map_err(failed)?;
         match tokens.tokens.pop() {
             None => Ok(target),
-            Some(token) => Err(failed(format!("`{token}` is not expected there"))),
+            Some(token) => Err(failed(format!("`{token}` is unexpected"))),
         }
     }
 }
@@ -224,7 +224,7 @@ impl Tokens {
         if self.depth > MAX_DEPTH {
             return Err(format!("it is nested deeper than {MAX_DEPTH} levels"));
         }
-        let token = self.tokens.pop().ok_or("something is missing at the end")?;
+        let token = self.tokens.pop().ok_or("unexpected end of input")?;
         let target = match token.as_str() {
             "(" => {
                 let inner = self.target()?;
@@ -233,7 +233,7 @@ impl Tokens {
                     _ => return Err("a parenthesis is not closed".to_owned()),
                 }
             }
-            ")" | "+" | "&" | "of" | "without" => return Err(format!("`{token}` is not expected there")),
+            ")" | "+" | "&" | "of" | "without" => return Err(format!("`{token}` is unexpected")),
             word => match meaning_of(&QUANTITIES, word)
                 .filter(|_| self.tokens.last().is_some_and(|next| next == "of"))
             {
@@ -343,15 +343,15 @@ mod tests {
     #[test]
     fn an_invalid_target_is_refused_with_the_reason() {
         for (text, expected) in [
-            ("", "missing at the end"),
-            ("leader +", "missing at the end"),
-            ("leader one", "`one` is not expected there"),
-            ("+ leader", "`+` is not expected there"),
+            ("", "unexpected end of input"),
+            ("leader +", "unexpected end of input"),
+            ("leader one", "`one` is unexpected"),
+            ("+ leader", "`+` is unexpected"),
             ("(leader", "not closed"),
-            ("leader)", "`)` is not expected there"),
+            ("leader)", "`)` is unexpected"),
             ("leader, one", "`,` is not a valid character"),
             ("#0", "the first is #1"),
-            ("one of", "missing at the end"),
+            ("one of", "unexpected end of input"),
         ] {
             let error = text.parse::<Target>().unwrap_err();
             assert!(error.contains(expected) && error.contains(&format!("`{text}`")), "{text}: {error}");
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_in_files_are_words_texts_or_tables() {
+    fn targets_deserialize_from_strings_and_tables() {
         let json = |target: &Target| serde_json::to_string(target).unwrap();
         for (target, expected) in [
             (Target::Leader, r#""leader""#),
@@ -396,7 +396,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_target_is_the_same_after_it_was_printed_and_parsed(target in any_target()) {
+        fn targets_round_trip_through_text(target in any_target()) {
             let read = parsed(&target.to_string());
             prop_assert_eq!(&parsed(&read.to_string()), &read);
             prop_assert_eq!(read.names(), target.names());

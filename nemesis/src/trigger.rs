@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lines::serde_as_string;
 
-/// What a fault waits for.
+/// The event or condition that starts a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Trigger {
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trigger_is_the_same_after_it_was_printed_and_parsed() {
+    fn triggers_round_trip_through_text() {
         for event in [
             TriggerEvent::NewLeader,
             TriggerEvent::OperationsFailed(100),

@@ -49,7 +49,7 @@ fn registry() -> MutexGuard<'static, Registry> {
 /// Marks `value` as secret for the rest of this process. `name` is the option or variable that has it. An empty value is ignored.
 ///
 /// # Errors
-/// Refuses a value that cannot be told from other text, since masking it would corrupt the history.
+/// Rejects a value that is likely to match unrelated text, since masking it would corrupt the history.
 pub fn register(name: &str, value: &str) -> Result<(), String> {
     if value.is_empty() {
         return Ok(());

@@ -74,7 +74,7 @@ impl DefectFile {
 
     /// Returns whether the defect is held out. The defaults of `labrys test` must not be tuned to these, so that they measure how
     /// well the defaults find unanticipated bugs. About a third are held out, chosen by a hash of the name.
-    pub fn is_set_aside(&self) -> bool {
+    pub fn is_held_out(&self) -> bool {
         Seed(0).fork(self.name()).0.is_multiple_of(3)
     }
 

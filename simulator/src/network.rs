@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_nemesis::{LinkFault, MOST_BACKLOG_MS, grown_delay_ms};
+use labrys_nemesis::{LinkFault, MAX_BACKLOG_MS, grown_delay_ms};
 use labrys_seed::Rng;
 use labrys_store::raft::{Message, MessageBody, Payload};
 use rand::Rng as _;
@@ -174,7 +174,7 @@ impl Delivery {
             return false;
         }
         let begins_ns = now_ns.max(*line_ns);
-        if begins_ns - now_ns > MOST_BACKLOG_MS * 1_000_000 {
+        if begins_ns - now_ns > MAX_BACKLOG_MS * 1_000_000 {
             self.copies = 0;
         } else {
             *line_ns = begins_ns + bytes.saturating_mul(8_000_000) / bandwidth_kbit;

@@ -382,7 +382,7 @@ impl World {
             ReplicaOutput::AnswerUnderLease { token, reply, valid_until_ms } => {
                 let is_valid = self.nodes[node].process_ms(now_ns) < valid_until_ms;
                 if let Some(status) = self.status_of(node).filter(|_| is_valid) {
-                    self.oracles.answered_under_lease(now_ns, node, &status);
+                    self.oracles.served_lease_read(now_ns, node, &status);
                 }
                 let process = self.nodes[node].process.as_mut();
                 if let Some(requester) = process.and_then(|process| process.waiting.remove(&token)) {

@@ -62,7 +62,7 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
 /// After valid runs, prints what their seeds did not cover, and how to test more.
 pub fn print_coverage(options: &TestOptions, runs: &[TestConfig], system: &System) {
     let Some(given) = given_to_swarm(options, system) else { return };
-    let not_covered = swarm::not_drawn(&given, runs, &system.description);
+    let not_covered = swarm::not_covered(&given, runs, &system.description);
     if !not_covered.is_empty() {
         println!("not covered: {}", not_covered.join("; "));
     }

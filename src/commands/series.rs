@@ -90,7 +90,7 @@ fn is_simulated(options: &TestOptions) -> bool {
 /// Moves the first of `count` seeds to the start of a block, whose seeds differ as much as possible. Shorter series stay unaligned, because
 /// some workloads occur only at certain positions in a block.
 fn align(first: Seed, count: u64) -> Seed {
-    if count < swarm::SEEDS_IN_A_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_IN_A_BLOCK) }
+    if count < swarm::SEEDS_PER_BLOCK { first } else { Seed(first.0 - first.0 % swarm::SEEDS_PER_BLOCK) }
 }
 
 /// Runs a series, and prints a summary followed by the details of its worst run.

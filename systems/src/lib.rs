@@ -228,7 +228,7 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
         || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
     defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockBy::Libfaketime);
     let config = options.or(defaults).resolve(fresh_seed)?;
-    let config = system.with_its_faults(config)?;
+    let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use labrys_nemesis::{ClientError, FaultReport, Request};
 
-/// A connection to whatever injects the faults: a nemesis process, or the agents on remote machines.
+/// A connection to the fault injector: a nemesis process, or the agents on remote machines.
 pub trait FaultLink: Send {
     /// Executes one request and waits for its result.
     fn request(&mut self, request: Request) -> Result<Vec<FaultReport>, ClientError>;

@@ -1,4 +1,5 @@
-//! Records the starts, signals and exits of a node's daemon, so that a crash can be told from a kill by the nemesis.
+//! Records the starts, signals and exits of a node's daemon, to distinguish a crash from a kill by the
+//! nemesis.
 //!
 //! `daemon.json` in the node's directory identifies the most recent daemon. `lifecycle.jsonl` gets a line for each
 //! start, for each fatal signal *before* it is sent, and for each exit. The harness and the nemesis share the host, so

@@ -247,7 +247,7 @@ impl Queue {
         let copy =
             copied.map_or_else(|error| format!("not kept: {error}"), |()| format!("moved to {subject}"));
         (self.log)(&format!(
-            "labrys: warning: set aside a malformed message ({}): {}. Check that all machines run the same version of Labrys",
+            "labrys: warning: rejected a malformed message ({}): {}. Check that all machines run the same version of Labrys",
             text::line(copy),
             text::line(problem)
         ));

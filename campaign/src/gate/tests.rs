@@ -85,7 +85,7 @@ fn a_run_is_known_only_if_all_its_violations_are() {
 }
 
 #[test]
-fn a_pipeline_gets_a_suite_for_each_campaign_in_which_only_new_failures_fail() {
+fn ci_output_has_one_suite_per_campaign_and_fails_only_new_failures() {
     let results =
         whole(vec![valid(1), invalid(2, &["linearizable", "replicas-agree"])], &[("a/linearizable", 10)]);
     let suites = Summary::of(&results, Vec::new()).suites(Path::new("gate.toml"));

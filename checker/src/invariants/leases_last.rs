@@ -242,7 +242,7 @@ fn early_expiry(
         let passed_ns = end.to_ns - promise.from_ns;
         if passed_ns < guaranteed_ns(ttl_ns) {
             let what = format!(
-                "lease {lease} {how} {} ms after it was promised for {} ms",
+                "lease {lease} {how} {} ms into its TTL of {} ms",
                 milliseconds(passed_ns),
                 milliseconds(ttl_ns)
             );

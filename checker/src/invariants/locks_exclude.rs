@@ -101,7 +101,7 @@ impl Checker for LocksExclude {
             let Some([holder, next]) = overlap(&held, clocks_until_ns) else { continue };
             let lock = key.map_or_else(|| "the lock".to_owned(), |key| format!("the lock of key {key}"));
             let what = format!(
-                "{lock} was given to two clients: with token {} for {} ms, and with token {} at most {} ms later",
+                "{lock} was granted to two clients: with token {} for {} ms, and with token {} at most {} ms later",
                 holder.token,
                 milliseconds(holder.ttl_ns),
                 next.token,

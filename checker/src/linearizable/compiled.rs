@@ -116,7 +116,7 @@ impl<'m> Compiled<'m> {
             return id;
         }
         let id = StateId::try_from(self.states.len()).expect("fewer than 2^32 states fit in memory");
-        assert!(id < NOT_CACHED, "more states than numbers for them");
+        assert!(id < NOT_CACHED, "state IDs overflowed");
         self.heap_bytes += self.model.heap_bytes(&state);
         append(&mut self.states, state);
         self.ids.insert_unique(hash, (hash, id), |&(hash, _)| hash);

@@ -56,7 +56,7 @@ pub(crate) fn minimal(
     let removal = Removal::of(&model, &prefix);
     let stay = removal.removable.iter().filter(|&&is_removable| !is_removable).count();
     if stay > MINIMAL_LIMIT {
-        return Err(format!("{stay} of {} operations cannot be left out", prefix.len()));
+        return Err(format!("{stay} of {} operations cannot be removed", prefix.len()));
     }
     let weights: Vec<usize> = prefix.iter().map(|interval| weight(model, &interval.call)).collect();
     let (at_least, per_operation) = DECIDED_OPERATIONS;

@@ -107,8 +107,8 @@ impl Linearizable {
         Operations::on(&*self.model).extend(operations)
     }
 
-    /// Starts an incremental check of a growing history. The model is used as it is, without a look at the whole
-    /// history.
+    /// Starts an incremental check of a growing history. The model is not adapted to the history, which is
+    /// not known yet.
     pub fn online<'b>(&'b self, budget: Budget<'b>) -> Online<'b> {
         Online::new(&*self.model, budget)
     }

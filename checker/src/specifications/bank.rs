@@ -74,7 +74,7 @@ pub(super) fn check(
         let total = sum(&balances);
         let expected_total = *rules.total.get_or_insert(total);
         if total != expected_total {
-            let message = format!("the balances add up to {total} instead of {expected_total}");
+            let message = format!("the sum of all balances was {total} instead of {expected_total}");
             findings.add("wrong-total", &[operation], &message);
         }
         if let Some((_, negative)) =

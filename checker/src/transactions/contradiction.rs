@@ -253,7 +253,7 @@ impl Contradiction {
             }
             (Dependency::WriteWrite, Some(Constraint { after, reader, key, .. })) if reader == after => {
                 let (value, key) = (words.value(later, *key), words.key(*key));
-                format!("{second} wrote {value} to {key} after {first}, by what is assumed of each key")
+                format!("{second} wrote {value} to {key} after {first}, by the per-key order of --assume")
             }
             (Dependency::WriteWrite, Some(constraint)) => {
                 let (value, key) = (words.value(later, constraint.key), words.key(constraint.key));

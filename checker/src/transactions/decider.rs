@@ -192,7 +192,7 @@ impl AxiomCheck<'_> {
         {
             return Ok(anomaly);
         }
-        let mut what = format!("no order of all transactions that {level} allows explains what was read");
+        let mut what = format!("no commit order that {level} allows explains the reads");
         if self.lists.is_none()
             && Assumption::implied_by(level).max(self.isolation.assumption) < Assumption::LinearizableKeys
         {

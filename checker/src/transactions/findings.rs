@@ -103,7 +103,7 @@ impl Findings {
         } else if let Some(given_up) = self.given_up.as_ref().filter(|_| self.undecided.contains(level)) {
             (Validity::Unknown, format!("no violation of {level} was found, but {given_up}"))
         } else if !self.is_related {
-            let reason = "nothing was checked: no transaction read or replaced what another one wrote";
+            let reason = "nothing was checked: no transaction read or overwrote another's write";
             (Validity::Unknown, reason.to_owned())
         } else {
             (Validity::Valid, String::new())
@@ -145,7 +145,7 @@ impl Findings {
         }
         let left = match left.as_slice() {
             [] => String::new(),
-            names => format!(" Such anomalies do not always violate {}.", names.join(" or ")),
+            names => format!(" These anomalies need not violate {}.", names.join(" or ")),
         };
         let what =
             self.worst(level).map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));

@@ -242,7 +242,7 @@ impl<'h> Transactions<'h> {
             event: operations[transaction as usize].invoke_index(),
             f: TXN.to_owned(),
             model: self.data.name().to_owned(),
-            expected: "each value written only once under a key".to_owned(),
+            expected: "values that are unique per key".to_owned(),
             found: format!("{value}, which {before} too"),
         };
         if self.data == DataModel::RwRegister && *value == self.initial_values[key as usize] {

@@ -288,13 +288,13 @@ fn describe_cycle(
         [version] => format!("key {key} had its initial value again after {}", brief(version.value)),
         versions => {
             let values: Vec<String> = versions.iter().map(|version| brief(version.value)).collect();
-            format!("the values {} of key {key} each come before the others", values.join(", "))
+            format!("the values {} of key {key} form a cycle in the version order", values.join(", "))
         }
     };
     let condition = match assumption {
         Assumption::Nothing | Assumption::WritesFollowReads => "",
-        Assumption::SequentialKeys => ", if no process sees an earlier value than before",
-        Assumption::LinearizableKeys => ", if no transaction sees an earlier value than one that had ended",
+        Assumption::SequentialKeys => ", assuming sequential keys",
+        Assumption::LinearizableKeys => ", assuming linearizable keys",
     };
     let writers = versions.iter().map(|version| version.writer).filter(|writer| *writer != NONE);
     (writers.collect(), what + condition)

@@ -125,7 +125,7 @@ fn check_read(
     if !agrees(transactions.data, steps, position, before) {
         findings.add(transactions, Anomaly::Internal, || {
             let what = format!(
-                "T1 read {} from key {key}, which does not agree with what it had read or written there before",
+                "T1 read {} from key {key}, which contradicts its own earlier read or write",
                 brief(step.value)
             );
             (vec![transaction], what)
@@ -136,7 +136,7 @@ fn check_read(
     let found = |end: &str| format!("read {} from key {key}, which {end}", brief(version.value));
     if version.is_intermediate && writer != transaction {
         findings.add(transactions, Anomaly::G1b, || {
-            (vec![writer, transaction], format!("T2 {}", found("T1 replaced before it ended")))
+            (vec![writer, transaction], format!("T2 {}", found("T1 overwrote before it committed")))
         });
     }
     // For lists, `list_append` checks every element.
@@ -225,7 +225,7 @@ pub(super) fn find_lost_updates(
             let involved: Vec<u32> = same.iter().take(10).map(|(_, _, transaction)| *transaction).collect();
             let key = transactions.keys[key as usize];
             let what =
-                format!("{} transactions read {what} from key {key}, and each replaced it", same.len());
+                format!("{} transactions read {what} from key {key}, and each overwrote it", same.len());
             (involved, what)
         });
     }

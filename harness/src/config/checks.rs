@@ -22,7 +22,7 @@ impl TestConfig {
             format!("{} is not between 1 and {MAX_NODES}", self.nodes)
         })?;
         check(self.seed.0 <= MAX_TOML_SEED, "--seed", || {
-            format!("{} is too large. Use at most {MAX_TOML_SEED}, the largest integer of TOML", self.seed)
+            format!("{} is too large. Use at most {MAX_TOML_SEED}, the largest TOML integer", self.seed)
         })?;
         self.check_clients()?;
         self.check_durations()?;
@@ -88,7 +88,7 @@ impl TestConfig {
         })?;
         let is_hidden = std::path::absolute(&self.out).is_ok_and(|out| out.starts_with("/dev/shm"));
         check(self.testbed != NETNS || !is_hidden, "--out", || {
-            "a run has its own /dev/shm, which ends with the run. Use another directory".to_owned()
+            "a run has its own /dev/shm, which is deleted when it ends. Use another directory".to_owned()
         })
     }
 

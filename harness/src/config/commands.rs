@@ -34,7 +34,7 @@ impl TestConfig {
         let kinds = self.fault_kinds()?;
         for (name, command) in &self.commands.0 {
             check(*name != NodeCommandName::AnyCommand.key(), "commands", || {
-                format!("`{name}` stands for any command. Use another name")
+                format!("`{name}` is reserved. Use another name")
             })?;
             let verify_line = command.verify.as_ref().map(|verify| &verify.command);
             let lines = [Some(&command.run), command.undo.as_ref(), verify_line];

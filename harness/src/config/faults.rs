@@ -171,7 +171,7 @@ impl TestConfig {
                 "hosts.toml must say how to find and start the processes: `process = { pid = …, restart = … }` (docs/ssh.md)",
             ),
             Family::Partition | Family::Network | Family::Pause | Family::Kill => None,
-            _ => Some("a running cluster can have only partition, network, pause and kill"),
+            _ => Some("an attached cluster supports only partition, network, pause and kill"),
         }
     }
 
@@ -249,7 +249,7 @@ impl TestConfig {
             "the other nodes must be a majority. Use --nodes 3 or more".to_owned()
         })?;
         check(self.inbound_cut == InboundCut::None || self.testbed != ATTACHED, "--inbound-cut", || {
-            "it works only with nodes that Labrys starts. Remove it, or --attach".to_owned()
+            "not supported on an attached cluster. Remove --inbound-cut or --attach".to_owned()
         })?;
         check(self.inbound_cut != InboundCut::Removed || !self.has_machines(), "--inbound-cut", || {
             format!("`removed` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed)
@@ -289,7 +289,7 @@ impl TestConfig {
         });
         check(!self.has_machines() || !not_for_agents, "--faults", || {
             format!(
-                "partitions of clients and `membership` do not work with --testbed {}: {AGENT_LIMITATION}",
+                "client partitions and `membership` do not work with --testbed {}: {AGENT_LIMITATION}",
                 self.testbed
             )
         })?;

@@ -152,7 +152,7 @@ fn commands_parse_from_arrays_or_tables_and_expand_variables() {
 }
 
 #[test]
-fn all_stands_for_the_fault_kinds_that_the_testbed_supports() {
+fn nemesis_all_expands_to_the_kinds_that_the_testbed_supports() {
     let left_out = |text: &str| -> Vec<Family> {
         let kinds = config(text).fault_kinds().expect("known kinds");
         let is_left_out = |family: &Family| kinds.iter().all(|kind| kind.family() != Some(*family));
@@ -186,7 +186,7 @@ fn every_invalid_value_is_refused_with_its_option() {
         ("nemesis = ['quake=3s']", "--nemesis: unknown fault kind `quake`"),
         ("require-effect = ['disk']", "--require-effect: this run has no `disk` faults"),
         ("nemesis = ['application-command']", "commands: application-command needs a command"),
-        ("commands = { any-command = ['x'] }", "commands: `any-command` stands for any"),
+        ("commands = { any-command = ['x'] }", "commands: `any-command` is reserved"),
         ("commands = { x = [] }", "commands: `x`: the command is empty"),
         ("testbed = 'moon'", "--testbed: unknown testbed `moon`. Use netns, ssh, attached or sim"),
         ("testbed = 'ssh'", "add --hosts hosts.toml"),
@@ -325,7 +325,7 @@ fn real_clock_faults_are_opt_in_and_limited() {
     let cases: [(&str, &str); 4] = [
         ("nemesis = ['clock-skew']", "`clock-skew` does not work with the real clocks of machines"),
         ("nemesis = ['clock-strobe']", "--nemesis: `clock-strobe` does not work with the"),
-        (&fault("'freeze'"), "--faults: a machine's own clock cannot stand still"),
+        (&fault("'freeze'"), "--faults: a machine's own clock cannot be frozen"),
         (
             &fault("{ drift-percent = 11 }"),
             "--faults: a machine's own clock can run 10 percent fast or slow at most",

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn fault_free_periods_have_the_given_length_and_distance() {
+    fn fault_free_periods_have_the_given_length_and_spacing() {
         let toml = "nemesis = [\"kill\"]\ntime-limit = \"2m\"\nnemesis-interval = \"1s\"\nfault-free = \"10s\"\nfault-free-every = \"20s\"";
         let faults = planned(&config(toml)).expect("a plan").faults;
         // The first period starts after half an interval plus 20 s.

@@ -159,7 +159,7 @@ fn register(seed: u64, concurrency: usize) -> labrys_workloads::Workload {
         seed: Seed(seed),
         ..WorkloadOptions::default()
     };
-    labrys_workloads::build("register", &options).expect("the options are right")
+    labrys_workloads::build("register", &options).expect("valid options")
 }
 
 /// Clients of an in-memory map. Every twentieth operation is refused, and another loses its response.
@@ -202,7 +202,7 @@ fn run_into(file: &Path, operations: u64) -> [u64; 3] {
 
 #[test]
 fn the_recorded_history_is_well_formed() {
-    let directory = tempfile::tempdir().expect("there is a directory for temporary files");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("history.jsonl");
     let [ok, fail, info] = run_into(&file, 2_000);
     assert!(ok > 1_000 && fail > 50 && info > 50, "{ok} {fail} {info}");
@@ -227,7 +227,7 @@ async fn the_same_seed_gives_one_thread_the_same_operations() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn generators_run_one_after_the_other_share_processes_and_clients() {
+async fn consecutive_generators_share_processes_and_clients() {
     let script = Scripted::new(|op, _| async move { Outcome::Ok(op.value) });
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::at(0));
     let sink = Arc::new(MemorySink::new(Arc::clone(&clock)));

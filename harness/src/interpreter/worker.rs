@@ -46,7 +46,7 @@ impl PanicGuard {
 impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.report(Err(anyhow!("the worker of {:?} panicked; this is a bug", self.thread)));
+            self.report(Err(anyhow!("the worker for {:?} panicked; this is a bug", self.thread)));
         }
     }
 }

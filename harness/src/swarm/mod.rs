@@ -5,8 +5,8 @@
 //! feature can mask the bugs of another (Groce et al., *Swarm Testing*, ISSTA 2012). The probabilities are in
 //! [`tables`].
 //!
-//! [`drawn`] is a pure function. Each option has its own random stream, so setting one option changes only those that
-//! depend on it.
+//! [`randomize`] is a pure function. Each option has its own random stream, so setting one option changes
+//! only those that depend on it.
 
 pub mod tables;
 
@@ -51,7 +51,7 @@ pub const DRAWN: &[&str] = &[
 ];
 
 /// Most options are stratified over aligned blocks of this many consecutive seeds.
-pub const SEEDS_IN_A_BLOCK: u64 = 10;
+pub const SEEDS_PER_BLOCK: u64 = 10;
 
 /// Fault kinds that can compact old revisions. A watch that has yet to deliver them then fails, and the verdict is
 /// unknown.
@@ -59,7 +59,7 @@ const COMPACTING: [&str; 3] = ["all", "application", "application-compact"];
 
 /// Fault kinds that need a second family. The first two drop only data packets, which needs a kernel module that comes
 /// with support for network faults.
-const ALSO_NEEDED: [(&str, Family); 3] = [
+const EXTRA_FAMILIES: [(&str, Family); 3] = [
     ("partition-inbound-data", Family::Network),
     ("membership-partitioned", Family::Network),
     ("disk-error-power-cut", Family::PowerCut),
@@ -100,7 +100,7 @@ pub fn describe_randomized(given: &TestOptions, config: &TestConfig) -> String {
 
 /// Lists the workloads and the fault families that could have been chosen but occur in none of `runs`. Returns at most
 /// one phrase for each, and none for an option that the user set.
-pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Description) -> Vec<String> {
+pub fn not_covered(given: &TestOptions, runs: &[TestConfig], description: &Description) -> Vec<String> {
     let workloads = description.workloads.iter().filter(|name| {
         given.workload.is_none() && weight_of(name) > 0 && runs.iter().all(|run| run.workload != **name)
     });
@@ -108,7 +108,7 @@ pub fn not_drawn(given: &TestOptions, runs: &[TestConfig], description: &Descrip
     let had: BTreeSet<Family> = faults.map(|scheduled| scheduled.fault.family()).collect();
     let is_planned = given.nemesis.is_none() && given.faults.is_none();
     let offered: BTreeSet<Family> =
-        tables::FOR_EVERY_SYSTEM.iter().chain(&description.faults).copied().collect();
+        tables::UNIVERSAL_FAMILIES.iter().chain(&description.faults).copied().collect();
     let families = offered.difference(&had).filter(|_| is_planned).map(Family::to_string);
     let lists = [("workloads", workloads.cloned().collect::<Vec<_>>()), ("faults", families.collect())];
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
@@ -212,11 +212,11 @@ impl<'a> Swarm<'a> {
     /// Ten runs therefore contain each value in proportion to its probability. With independent samples, a value with
     /// probability 1/3 would occur at most once in 10% of blocks.
     fn stratified(&self, name: &str, count: u64) -> u64 {
-        let rng = &mut Seed(self.turn / SEEDS_IN_A_BLOCK).fork("swarm block").fork(name).rng();
-        let mut places: Vec<u64> = (0..SEEDS_IN_A_BLOCK).collect();
+        let rng = &mut Seed(self.turn / SEEDS_PER_BLOCK).fork("swarm block").fork(name).rng();
+        let mut places: Vec<u64> = (0..SEEDS_PER_BLOCK).collect();
         places.shuffle(rng);
-        let place = places[(self.turn % SEEDS_IN_A_BLOCK) as usize];
-        (place * count + rng.random_range(0..count.max(1))) / SEEDS_IN_A_BLOCK
+        let place = places[(self.turn % SEEDS_PER_BLOCK) as usize];
+        (place * count + rng.random_range(0..count.max(1))) / SEEDS_PER_BLOCK
     }
 
     fn pick<T: Copy>(&self, name: &str, choices: &[(u32, T)]) -> T {
@@ -369,7 +369,7 @@ impl<'a> Swarm<'a> {
             _ => true,
         };
         let is_tolerated =
-            tables::FOR_EVERY_SYSTEM.contains(&family) || self.description.faults.contains(&family);
+            tables::UNIVERSAL_FAMILIES.contains(&family) || self.description.faults.contains(&family);
         is_supported && is_tolerated && !self.missing.contains(&family)
     }
 
@@ -384,7 +384,7 @@ impl<'a> Swarm<'a> {
         let has_failpoints = self.description.when.contains_key(&Condition::Failpoints);
         let window = Window { node_count: nodes, duration_ms: 1_000 };
         is_supported
-            && ALSO_NEEDED.iter().all(|(what, family)| *what != kind.name() || self.has_family(*family))
+            && EXTRA_FAMILIES.iter().all(|(what, family)| *what != kind.name() || self.has_family(*family))
             && (has_failpoints || kind.name() != "application-failpoint")
             && !kind.generate(&mut Seed(0).rng(), window).is_empty()
     }

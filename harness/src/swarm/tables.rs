@@ -69,7 +69,7 @@ pub const KINDS_FOR_LEASES: &[&str] = &["pause:leader", "partition:leader"];
 pub const ONLY_KINDS_FOR_LEASES: &[(u32, bool)] = &[(3, true), (1, false)];
 
 /// Fault families that every system must tolerate. A description can add more.
-pub const FOR_EVERY_SYSTEM: &[Family] = &[Family::Partition, Family::Pause, Family::Kill, Family::Network];
+pub const UNIVERSAL_FAMILIES: &[Family] = &[Family::Partition, Family::Pause, Family::Kill, Family::Network];
 
 /// Rows of a family, the row's probability in percent of being in a run, and its weighted kinds.
 ///

@@ -56,11 +56,11 @@ fn uncovered_workloads_and_faults_are_listed() {
     let expected =
         ["workloads register, watch", "faults network, power-cut, application, membership, resource"];
     let sorted = |phrase: &str| phrase.split([' ', ',']).map(str::to_owned).collect::<BTreeSet<_>>();
-    let named = not_randomize(&given(""), &one, &description);
+    let named = not_covered(&given(""), &one, &description);
     assert!(named.iter().map(|phrase| sorted(phrase)).eq(expected.map(sorted)), "{named:?}");
-    assert_eq!(not_randomize(&given("nemesis = ['kill']"), &one, &description), [expected[0]]);
+    assert_eq!(not_covered(&given("nemesis = ['kill']"), &one, &description), [expected[0]]);
     let many: Vec<TestConfig> = (0..50).map(|seed| resolved("", seed)).collect();
-    assert_eq!(not_randomize(&given(""), &many, &description), Vec::<String>::new());
+    assert_eq!(not_covered(&given(""), &many, &description), Vec::<String>::new());
 }
 
 fn families(config: &TestConfig) -> Vec<Family> {
@@ -68,7 +68,7 @@ fn families(config: &TestConfig) -> Vec<Family> {
 }
 
 #[test]
-fn every_row_of_every_table_is_randomize() {
+fn every_row_of_every_table_is_drawn() {
     let real: Vec<Family> = tables::KINDS.iter().map(|(family, ..)| *family).collect();
     assert_eq!(seen("", families), BTreeSet::from_iter(real.iter().copied()));
     let simulated = real.iter().copied().filter(|family| !family.needs_real_nodes());
@@ -120,7 +120,7 @@ fn values_are_stratified_within_a_block() {
 }
 
 #[test]
-fn every_kind_in_the_table_is_one_of_its_family() {
+fn every_kind_in_the_table_belongs_to_its_family() {
     for (family, _, kinds) in tables::KINDS {
         for (_, name) in *kinds {
             let kind: FaultKind = name.parse().unwrap_or_else(|error| panic!("{error}"));
@@ -245,7 +245,7 @@ fn only_supported_faults_are_chosen() {
             .nemesis
             .iter()
             .flatten()
-            .any(|kind| ALSO_NEEDED.contains(&(kind_name(kind), Family::Network)));
+            .any(|kind| EXTRA_FAMILIES.contains(&(kind_name(kind), Family::Network)));
         assert!(!drops_data && options.inbound_cut.is_none(), "{options:?}");
         let options = randomize(TestOptions::default(), Seed(seed), &description, &[Family::PowerCut]);
         assert!(options.nemesis.iter().flatten().all(|kind| !kind.contains("power-cut")), "{options:?}");

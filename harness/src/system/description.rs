@@ -184,8 +184,8 @@ pub struct Choice {
     pub value: String,
     /// Other options that it requires, as `NAME=VALUE`. They override randomized values.
     pub with: Vec<String>,
-    /// What it cannot be combined with: fault kinds, liveness checks (e.g. `inbound-cut-leader`), or testbeds (`netns`,
-    /// `ssh`, `sim`).
+    /// The fault kinds, liveness checks (e.g. `inbound-cut-leader`) and testbeds (`netns`, `ssh`, `sim`) that
+    /// it cannot be combined with.
     pub unless: Vec<String>,
 }
 
@@ -374,7 +374,7 @@ impl Description {
 
     /// Returns whether nodes use files from the description's directory, which must then be uploaded to remote
     /// machines.
-    pub fn needs_its_directory(&self) -> bool {
+    pub fn needs_description_directory(&self) -> bool {
         let single = [Some(&self.start), self.ready.as_ref(), self.leads.as_ref()].into_iter().flatten();
         let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
         let additions = self.when.values().flat_map(|addition| &addition.arguments);
@@ -435,10 +435,10 @@ mod tests {
     }
 
     #[test]
-    fn nodes_need_the_directory_of_their_description_if_they_use_a_file_of_it() {
+    fn the_description_directory_is_needed_only_if_a_command_uses_it() {
         let needs = |from: &str, to: &str| {
             let text = SMALLEST.replace(from, to);
-            Description::parse(&text, Path::new("s.toml")).expect("valid").needs_its_directory()
+            Description::parse(&text, Path::new("s.toml")).expect("valid").needs_description_directory()
         };
         assert!(!needs("", "") && !needs("'db'", "'/usr/bin/db'"));
         assert!(needs("'db'", "'./db'") && needs("{node}", "{system}/conf"));

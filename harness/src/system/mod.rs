@@ -89,13 +89,13 @@ impl System {
     pub fn upload<'a>(&'a self, program: &'a Path) -> Upload<'a> {
         Upload {
             program: self.description.copy_program.then_some(program),
-            directory: self.description.needs_its_directory().then_some(&*self.directory),
+            directory: self.description.needs_description_directory().then_some(&*self.directory),
         }
     }
 
     /// Expands `all` to the faults that work on this system. Application and membership faults need `commands` in the
     /// description. Clock faults need a clock file or libfaketime.
-    pub fn with_its_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
+    pub fn with_supported_faults(&self, config: TestConfig) -> Result<TestConfig, ConfigError> {
         let has_clock = self.description.when.contains_key(&Condition::ClockFile)
             || config.clock_by == ClockBy::Libfaketime
             || config.testbed != NETNS;

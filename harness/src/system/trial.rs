@@ -148,7 +148,7 @@ impl<'a> Trial<'a> {
         match stale.is_empty() {
             true => works("a write through n1 was read through every node"),
             false => limited(format!(
-                "7 was written, but not read at once ({}). If reads of this system may be stale, the verdict of a test will be invalid",
+                "stale reads after a write of 7 ({}). If this system allows stale reads, linearizability tests will be invalid",
                 stale.join(", ")
             )),
         }
@@ -168,14 +168,14 @@ impl<'a> Trial<'a> {
             return fails(format!("a write {}", describe_outcome(&written)));
         }
         if matches!(&set, Outcome::Fail { error } if error.to_string().contains("unsupported-operation")) {
-            return limited("the client has no `cas`, so a test makes fewer changes and finds less");
+            return limited("the client has no `cas`, so tests will find fewer bugs");
         }
         if !matches!(set, Outcome::Ok(_)) {
-            return fails(format!("cas [1 2] of a key with the value 1 {}", describe_outcome(&set)));
+            return fails(format!("cas [1 2] on a key that holds 1 {}", describe_outcome(&set)));
         }
         if matches!(refused, Outcome::Ok(_)) || read != Outcome::Ok(Value::Int(2)) {
             return fails(format!(
-                "cas [1 3] of a key with the value 2 {}, and a read {}. It must end with `fail` and change nothing",
+                "cas [1 3] on a key that holds 2 {}, and a read {}. It must end with `fail` and change nothing",
                 describe_outcome(&refused),
                 describe_outcome(&read)
             ));
@@ -185,7 +185,7 @@ impl<'a> Trial<'a> {
         match is_known {
             true => works("it succeeds if the value matches, and fails otherwise"),
             false => limited(format!(
-                "cas [1 3] of a key with the value 2 {}. With the error `precondition-failed` it also counts as a read",
+                "cas [1 3] on a key that holds 2 {}. With the error `precondition-failed` it also counts as a read",
                 describe_outcome(&refused)
             )),
         }

@@ -10,13 +10,13 @@ use super::store;
 pub const TESTS: &[FixtureTest] = &[
     ("a_clock_fault_takes_effect_and_is_undone", jumps_freezes_and_drifts),
     ("a_restarted_node_still_has_the_clock_fault", wrong_clock_after_restart),
-    ("clocks_are_right_after_the_harness_was_killed", frozen_by_a_harness_that_is_killed),
+    ("clocks_are_right_after_the_harness_was_killed", frozen_by_killed_harness),
     ("clocks_are_healed_from_the_journal_alone", clock_healed),
 ];
 
 pub const LIBFAKETIME_TESTS: &[FixtureTest] = &[
     ("a_clock_fault_by_libfaketime_takes_effect_and_is_undone", jumps_freezes_and_drifts),
-    ("a_node_under_libfaketime_is_healed_after_the_harness_was_killed", frozen_by_a_harness_that_is_killed),
+    ("a_node_under_libfaketime_is_healed_after_the_harness_was_killed", frozen_by_killed_harness),
 ];
 
 /// One hour: no test runs that long, so only a jump explains it.
@@ -123,7 +123,7 @@ fn wrong_clock_after_restart(fixture: &Fixture) -> Result {
     fixture.assert_clean()
 }
 
-fn frozen_by_a_harness_that_is_killed(fixture: &Fixture) -> Result {
+fn frozen_by_killed_harness(fixture: &Fixture) -> Result {
     let mut frozen_at = 0;
     fixture.kill_harness_after(vec![of_n2(ClockChange::Freeze)], |_| {
         frozen_at = fixture.reading_ms()?;

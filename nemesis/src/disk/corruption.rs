@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn corruption_spares_what_the_last_sync_made_durable_and_what_no_sync_has() {
+    fn corruption_spares_unsynced_and_just_synced_data() {
         let mut bench = Bench::new();
         (0..30).for_each(|number| bench.write(number * 100, 100));
         assert_eq!(bench.corrupted_range(), None, "no sync yet");
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn corruption_spares_what_was_written_back_without_a_sync_until_two_syncs_later() {
+    fn corruption_spares_written_back_data_for_two_syncs() {
         let mut bench = Bench::new();
         bench.write(0, 1_000);
         bench.sync();
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn corruption_spares_a_file_that_was_made_shorter() {
+    fn corruption_spares_a_truncated_file() {
         let mut bench = Bench::new();
         (0..3).for_each(|number| {
             bench.write(number * 1_000, 1_000);
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn corruption_spares_what_survived_a_power_cut() {
+    fn corruption_spares_data_that_survived_a_power_cut() {
         for loss in [PowerLoss::Everything, PowerLoss::Torn, PowerLoss::Reordered] {
             let mut bench = Bench::new();
             bench.volume.sync_directory(ROOT).unwrap();

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_content_of_a_directory_is_known_by_path_inode_and_length() {
+    fn listings_record_path_inode_and_length() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::create_dir(directory.path().join("data")).unwrap();
         std::fs::write(directory.path().join("data/log"), [0; 300]).unwrap();

@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_is_split_where_sectors_end() {
+    fn writes_are_split_at_sector_boundaries() {
         let data = vec![7; 1300];
         let lengths: Vec<_> = sectors(500, &data).iter().map(|(at, part)| (*at, part.len())).collect();
         assert_eq!(lengths, [(500, 12), (512, 512), (1024, 512), (1536, 264)]);

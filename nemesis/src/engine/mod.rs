@@ -38,7 +38,7 @@ pub struct Engine {
     inherited: BTreeSet<u64>,
     /// Whether the current undo is ahead of schedule.
     is_early: bool,
-    /// Whether the nodes have been shut down for good. No daemon is started afterwards.
+    /// Whether the nodes have been shut down permanently. No daemon is started afterwards.
     pub(crate) is_shut_down: bool,
     /// Start of the current step on CLOCK_MONOTONIC, the same for all nodes.
     pub(crate) step_began_us: u64,
@@ -100,7 +100,7 @@ impl Engine {
     }
 
     /// Returns the active faults other than `fault_id`.
-    pub(crate) fn active_besides(&self, fault_id: u64) -> impl Iterator<Item = &ActiveFault> {
+    pub(crate) fn active_except(&self, fault_id: u64) -> impl Iterator<Item = &ActiveFault> {
         self.active.iter().filter(move |(id, _)| **id != fault_id).map(|(_, fault)| fault)
     }
 
@@ -245,12 +245,12 @@ impl Engine {
         })
     }
 
-    /// Marks the nodes as shut down for good. No daemon is started afterwards.
-    pub fn end_nodes(&mut self) {
+    /// Marks the nodes as shut down permanently. No daemon is started afterwards.
+    pub fn shut_down_nodes(&mut self) {
         self.is_shut_down = true;
     }
 
-    /// Marks the faults of these families as undone without touching the hosts. For use after [`Engine::end_nodes`], when there
+    /// Marks the faults of these families as undone without touching the hosts. For use after [`Engine::shut_down_nodes`], when there
     /// is nothing to restore.
     pub fn settle(&mut self, families: &[Family]) {
         let is_settled = |fault: &ActiveFault| families.contains(&fault.resolved.family());

@@ -59,7 +59,7 @@ fn program(kinds: &[u32]) -> Vec<u8> {
 }
 
 #[test]
-fn only_a_program_without_a_loader_or_in_go_is_refused() {
+fn only_static_and_go_programs_are_refused() {
     assert!(has_no_interpreter(&program(&[6, 1, 1])));
     assert!(!has_no_interpreter(&program(&[6, 3, 1])));
     assert!(!has_no_interpreter(b"#!/bin/sh\n"));

@@ -28,7 +28,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("application-snapshot", "nodes take a snapshot (real nodes only)", |rng, aim| {
         application(NodeCommandName::Snapshot, rng, aim)
     }),
-    KindSpec::new("application-compact", "past states are dropped (real nodes only)", |rng, aim| {
+    KindSpec::new("application-compact", "nodes compact their old revisions (real nodes only)", |rng, aim| {
         application(NodeCommandName::Compact, rng, aim)
     }),
     KindSpec::new(
@@ -43,7 +43,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
     KindSpec::new(
         "application-failpoint",
-        "processes pause, fail or exit at named places in their code (real nodes only)",
+        "processes pause, fail or exit at failpoints (real nodes only)",
         |rng, aim| application(NodeCommandName::AnyFailpoint, rng, aim),
     ),
 ];

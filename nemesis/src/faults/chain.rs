@@ -229,7 +229,7 @@ COMMIT
 ";
 
     #[test]
-    fn only_rules_of_our_chain_are_ours_and_each_belongs_to_the_fault_in_its_comment() {
+    fn rules_are_attributed_by_chain_and_comment() {
         let third = filter(FILTER, SAVED, 3);
         let rules: Vec<&Rule> = third.own_rules().collect();
         assert_eq!(rules.len(), 1);
@@ -296,7 +296,7 @@ COMMIT
     }
 
     #[test]
-    fn rules_of_one_source_with_other_targets_are_told_apart_and_each_table_has_its_own_text() {
+    fn rules_are_distinguished_by_target_and_table() {
         let source = address("10.0.0.1");
         let matches = " -m statistic --mode random --probability 0.25".to_owned();
         let lost = RuleSpec { matches, ..RuleSpec::drop(source) };

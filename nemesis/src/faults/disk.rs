@@ -95,15 +95,15 @@ pub(super) const KINDS: &[KindSpec] = &[
         let fault = DiskFault::SlowSyncMs(rng.random_range(5..=300));
         disk(aim.any(rng)?, fault)
     }),
-    KindSpec::new("disk-full", "no space is left on a minority's disks", |_, aim| {
+    KindSpec::new("disk-full", "the disks of a minority are full", |_, aim| {
         disk(aim.or_minority(), DiskFault::Full)
     }),
     KindSpec::new(
         "disk-sync-fails",
-        "one sync of each disk of a minority fails; later ones succeed",
+        "one sync fails on each node of a minority; later syncs succeed",
         |_, aim| disk(aim.or_minority(), DiskFault::SyncFails),
     ),
-    KindSpec::new("disk-errors", "writes or syncs of a minority's disks fail", |rng, aim| {
+    KindSpec::new("disk-errors", "writes or syncs fail on a minority", |rng, aim| {
         disk(aim.or_minority(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
     }),
     KindSpec::sequence(
@@ -113,7 +113,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
     KindSpec::new(
         "disk-read-errors",
-        "reads of a minority's disks fail, one or all (not in the simulator)",
+        "one read or all reads fail on a minority (not in the simulator)",
         |rng, aim| disk(aim.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?),
     ),
     KindSpec::new(
@@ -133,7 +133,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     .with_stream("disk-decay"),
     KindSpec::new(
         "disk-truncate",
-        "a file of one node is truncated: a correct store may fail under this; never on a majority in one run",
+        "a file of one node is truncated: even a correct store may fail; never on a majority in one run",
         |_, aim| disk(aim.or(Target::One), DiskFault::Truncate),
     ),
 ];

@@ -176,13 +176,13 @@ impl<'a> Node<'a> {
     pub fn others(&self) -> impl Iterator<Item = &'a ActiveFault> {
         let name = self.name;
         let is_here = move |other: &&ActiveFault| other.resolved.nodes().contains(&name);
-        self.engine.active_besides(self.fault_id()).filter(is_here)
+        self.engine.active_except(self.fault_id()).filter(is_here)
     }
 
     /// Returns the effects that other active faults recorded on this node.
     pub fn effects_of_others(&self) -> impl Iterator<Item = &'a Effect> {
         let name = self.name;
-        self.engine.active_besides(self.fault_id()).flat_map(move |other| other.report.evidence.on(name))
+        self.engine.active_except(self.fault_id()).flat_map(move |other| other.report.evidence.on(name))
     }
 
     pub fn daemon(&self) -> Result<&'a DaemonSpec, StepError> {

@@ -56,7 +56,7 @@ pub struct LinkFault {
     /// Probability that a TCP packet is answered with a reset instead of being delivered.
     pub reset_permille: u16,
     /// Bandwidth limit of each receiver over all its affected links, in kbit/s; 0 for none. Packets that would queue for more
-    /// than [`MOST_BACKLOG_MS`](crate::MOST_BACKLOG_MS) are dropped, as in a router.
+    /// than [`MAX_BACKLOG_MS`](crate::MAX_BACKLOG_MS) are dropped, as in a router.
     pub bandwidth_kbit: u64,
 }
 
@@ -108,22 +108,22 @@ impl fmt::Display for LinkFault {
 }
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("network", "messages are late, lost, duplicated or reordered", any_network),
+    KindSpec::new("network", "messages are delayed, lost, duplicated or reordered", any_network),
     KindSpec::new("network-loss", "1 to 30 % of messages are lost", |rng, aim| {
         let loss_permille = rng.random_range(10..=300);
         network(LinkFault { loss_permille, ..LinkFault::default() }, rng, aim)
     }),
-    KindSpec::new("network-delay", "messages are 5 to 500 ms late", |rng, aim| {
+    KindSpec::new("network-delay", "messages are delayed by 5 to 500 ms", |rng, aim| {
         // Half of the delays are short enough for most clusters to keep their leader.
         let range_ms = if rng.random() { 5..=50 } else { 50..=500 };
         let delay_ms = rng.random_range(range_ms);
         network(LinkFault { delay_ms, ..LinkFault::default() }, rng, aim)
     }),
-    KindSpec::new("network-duplicate", "1 to 30 % of messages arrive twice", |rng, aim| {
+    KindSpec::new("network-duplicate", "1 to 30 % of messages are duplicated", |rng, aim| {
         let duplicate_permille = rng.random_range(10..=300);
         network(LinkFault { duplicate_permille, ..LinkFault::default() }, rng, aim)
     }),
-    KindSpec::new("network-reorder", "1 to 50 % of messages arrive after later ones", |rng, aim| {
+    KindSpec::new("network-reorder", "1 to 50 % of messages are reordered", |rng, aim| {
         let reorder_permille = rng.random_range(10..=500);
         network(LinkFault { reorder_permille, ..LinkFault::default() }, rng, aim)
     }),
@@ -133,7 +133,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     }),
     KindSpec::new(
         "network-reset",
-        "0.2 to 5 % of packets are answered with a reset of their connection",
+        "0.2 to 5 % of packets cause a connection reset",
         |rng, aim| {
             let reset_permille = rng.random_range(2..=50);
             network(LinkFault { reset_permille, ..LinkFault::default() }, rng, aim)

@@ -153,12 +153,12 @@ impl PartitionShape {
 }
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("partition", "links between nodes are cut, in every shape", any_partition),
+    KindSpec::new("partition", "partitions of a random shape", any_partition),
     KindSpec::new("partition-halves", "two random halves", |_, aim| cut(PartitionShape::Halves, aim)),
     KindSpec::new("partition-bridge", "two halves that share one node", |_, aim| {
         cut(PartitionShape::Bridge, aim)
     }),
-    KindSpec::new("partition-ring", "every node sees a majority, no two the same one", |_, aim| {
+    KindSpec::new("partition-ring", "every node sees a different majority", |_, aim| {
         cut(PartitionShape::MajoritiesRing, aim)
     }),
     KindSpec::new("partition-one-way", "one random side receives nothing from the other", |_, aim| {
@@ -166,12 +166,12 @@ pub(super) const KINDS: &[KindSpec] = &[
     }),
     KindSpec::new(
         "partition-minority-third",
-        "less than a third of the nodes apart from the others",
+        "less than a third of the nodes are isolated from the rest",
         |_, aim| cut(PartitionShape::MinorityThird, aim),
     ),
     KindSpec::new(
         "partition-leader-minority",
-        "the leader with a minority apart from the majority",
+        "the leader and a minority are isolated from the majority",
         |_, aim| cut(PartitionShape::LeaderMinority, aim),
     ),
     KindSpec::new(
@@ -194,12 +194,12 @@ pub(super) const KINDS: &[KindSpec] = &[
     .with_stream("partition-mute"),
     KindSpec::new(
         "partition-client-requests",
-        "requests of clients to some nodes are lost (not over ssh)",
+        "client requests to some nodes are lost (not over ssh)",
         |rng, aim| Some(Fault::partition(PartitionShape::ClientRequests(aim.any(rng)?))),
     ),
     KindSpec::new(
         "partition-client-replies",
-        "replies of nodes to clients are lost; the requests take effect (not over ssh)",
+        "replies to clients are lost; the requests take effect (not over ssh)",
         |rng, aim| Some(Fault::partition(PartitionShape::ClientReplies(aim.any(rng)?))),
     ),
     KindSpec::new(

@@ -19,12 +19,12 @@ use crate::kinds::KindSpec;
 use crate::sequences;
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("pause", "processes are stopped (SIGSTOP) and continued", |rng, aim| {
+    KindSpec::new("pause", "processes are paused (SIGSTOP) and resumed", |rng, aim| {
         Some(Fault::Pause { target: aim.any(rng)? })
     }),
     KindSpec::sequence(
         "pause-partitioned",
-        "the leader is stopped and cut off, and continues while it is still cut off",
+        "the leader is paused and isolated, and resumes while still isolated",
         sequences::partitioned_pause,
     ),
 ];

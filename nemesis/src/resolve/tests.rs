@@ -39,7 +39,7 @@ fn nodes_of(target: Target, view: &View, seed: u64) -> Vec<String> {
 }
 
 #[test]
-fn any_failpoint_is_one_of_the_systems_and_stays_itself_where_there_is_none() {
+fn any_failpoint_resolves_to_one_of_the_systems_if_it_has_any() {
     let fault = Fault::Application { target: Target::All, command: NodeCommandName::AnyFailpoint };
     let command = |view: &View, seed| match resolve(&fault, view, &mut Seed(seed).rng()) {
         Fault::Application { command, .. } => command,
@@ -74,7 +74,7 @@ fn group_sizes(view: &View, cut: &BTreeSet<Link>) -> Vec<usize> {
 
 proptest! {
     #[test]
-    fn two_sides_are_as_large_as_the_shape_says(seed in any::<u64>(), count in proptest::sample::select(&SIZES[1..])) {
+    fn side_sizes_match_the_shape(seed in any::<u64>(), count in proptest::sample::select(&SIZES[1..])) {
         let view = view(count, &["n2", "stranger"]);
         let sizes = |shape| group_sizes(&view, &links_of(shape, &view, seed));
         prop_assert_eq!(sizes(PartitionShape::Halves), vec![count / 2, count.div_ceil(2)]);
@@ -156,7 +156,7 @@ proptest! {
     }
 
     #[test]
-    fn targets_have_the_sizes_that_their_names_promise(seed in any::<u64>(), count in 1..12_usize) {
+    fn targets_have_the_expected_sizes(seed in any::<u64>(), count in 1..12_usize) {
         let view = view(count, &["n1"]);
         prop_assert_eq!(nodes_of(Target::One, &view, seed).len(), 1);
         prop_assert_eq!(&nodes_of(Target::All, &view, seed), &view.nodes);
@@ -186,7 +186,7 @@ proptest! {
     }
 
     #[test]
-    fn client_links_are_cut_in_the_named_directions_of_the_nodes_aimed_at(
+    fn client_links_of_the_targets_are_cut_in_the_given_direction(
         seed in any::<u64>(), count in 1..9_usize
     ) {
         let view = view(count, &["n1"]);
@@ -287,7 +287,7 @@ fn corruption_never_affects_a_majority_in_one_run_unless_that_was_asked_for() {
 }
 
 #[test]
-fn every_node_is_hit_and_every_leader_chosen_sooner_or_later() {
+fn every_node_and_every_leader_is_eventually_chosen() {
     let view = view(5, &["n2", "n4"]);
     let targeted = |target: &Target| -> BTreeSet<String> {
         (0..100).flat_map(|seed| nodes_of(target.clone(), &view, seed)).collect()
@@ -305,7 +305,7 @@ fn named_nodes_keep_the_order_of_the_view_and_unknown_ones_are_left_out() {
 }
 
 #[test]
-fn descriptions_say_who_is_cut_from_whom() {
+fn descriptions_name_both_sides_of_a_cut() {
     let view = view(3, &["n2"]);
     let describe = |shape| resolve(&Fault::partition(shape), &view, &mut Seed(5).rng()).to_string();
     assert_eq!(describe(PartitionShape::Leader), "partition n2 | n1 n3");

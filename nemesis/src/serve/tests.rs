@@ -152,7 +152,7 @@ fn a_fault_that_cannot_be_undone_at_the_end_is_reported_and_stays_in_the_journal
 }
 
 #[test]
-fn a_client_whose_nemesis_has_ended_or_is_confused_says_so() {
+fn the_client_reports_an_exited_nemesis_and_malformed_responses() {
     let mut ended = NemesisClient::new(io::empty(), Vec::new());
     assert!(matches!(ended.undo_all(), Err(ClientError::Ended)));
     let mut confused = NemesisClient::new(Cursor::new("running 1 test\n"), Vec::new());

@@ -113,7 +113,7 @@ fn left_us(report: &FaultReport) -> i64 {
 
 #[requires("faketime")]
 #[test]
-fn the_clock_of_a_program_under_libfaketime_jumps_drifts_freezes_and_goes_on() {
+fn a_libfaketime_clock_jumps_drifts_freezes_and_resumes() {
     let bench = clock_printer();
     bench.assert_ahead(0, 0);
     bench.with_nemesis(|nemesis| {
@@ -147,7 +147,7 @@ fn the_clock_of_a_program_under_libfaketime_jumps_drifts_freezes_and_goes_on() {
 
 #[requires("faketime")]
 #[test]
-fn of_two_clock_faults_the_stronger_one_counts_and_then_the_other_one() {
+fn the_stronger_clock_fault_wins_until_it_is_undone() {
     let bench = clock_printer();
     bench.with_nemesis(|nemesis| {
         wrong(&nemesis.apply(0, clock(ClockChange::DriftPercent(-50))).unwrap());

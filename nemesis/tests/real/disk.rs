@@ -235,7 +235,7 @@ fn a_full_disk_accepts_part_of_a_write_and_no_more_until_there_is_space() {
 }
 
 #[test]
-fn reads_writes_and_syncs_fail_all_or_the_next_one() {
+fn io_errors_hit_every_call_or_only_the_next() {
     on_a_disk(|stage| {
         let log = write_durably(&stage.path("log"), &[1; 100]);
         let path = stage.path("log");
@@ -384,7 +384,7 @@ fn corrupted_bytes_that_were_overwritten_are_not_restored() {
 }
 
 #[test]
-fn a_disk_whose_process_was_killed_is_removed_and_the_node_goes_on_without_it() {
+fn a_killed_disk_process_is_unmounted_and_the_node_continues() {
     on_a_disk(|stage| {
         write_durably(&stage.path("log"), b"what was seen");
         stage.apply(0, DiskFault::Full);
@@ -401,7 +401,7 @@ fn a_disk_whose_process_was_killed_is_removed_and_the_node_goes_on_without_it() 
 }
 
 #[test]
-fn a_node_without_power_whose_disk_was_killed_is_started_on_what_is_there() {
+fn a_node_restarts_after_a_power_cut_even_if_its_disk_process_was_killed() {
     on_a_disk(|stage| {
         expect_start_without_disk(stage);
     });

@@ -15,13 +15,13 @@ use crate::disk::{
     Stage, errno, expect_loss, expect_start_without_disk, is_mounted, lost, mounts, stage, write_durably,
 };
 use crate::local_host::idle_daemon;
-use crate::namespaces::{inside_namespaces_of_root, loop_files, role, test_of, wait_for};
+use crate::namespaces::{inside_root_namespaces, loop_files, role, test_of, wait_for};
 
 const EIO: i32 = 5;
 
 /// Runs `body` on a node with ext4, and asserts that no mount or loop device remains.
-fn on_an_ext4(body: impl FnOnce(&mut Stage<'_>)) {
-    inside_namespaces_of_root(test_of(&body), || stage(DiskKind::Ext4, idle_daemon, body));
+fn with_ext4(body: impl FnOnce(&mut Stage<'_>)) {
+    inside_root_namespaces(test_of(&body), || stage(DiskKind::Ext4, idle_daemon, body));
 }
 
 fn without_power(loss: PowerLoss) -> Fault<Nodes> {
@@ -35,7 +35,7 @@ fn append(path: &Path, content: &[u8]) {
 #[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn ext4_loses_what_was_not_synced_and_only_the_process_of_the_node_is_killed() {
-    on_an_ext4(|stage| {
+    with_ext4(|stage| {
         assert_eq!(loop_files(&stage.host.directory).len(), 1);
         assert_eq!(std::fs::read_dir(&stage.directory).unwrap().count(), 0, "an empty disk");
         expect_loss(stage, false, Lost { files: 1, bytes: 8, names: 3, ..Lost::default() });
@@ -50,7 +50,7 @@ fn ext4_loses_what_was_not_synced_and_only_the_process_of_the_node_is_killed() {
 }
 
 /// A daemon that appends to a log, syncs it, and reports the synced length outside the disk, forever.
-pub fn write_without_end(directory: &Path) {
+pub fn write_forever(directory: &Path) {
     let log = OpenOptions::new().create(true).append(true).open(directory.join("disk/log")).unwrap();
     let last_synced = File::create(directory.join("told")).unwrap();
     for number in 1_u64.. {
@@ -76,7 +76,7 @@ fn last_synced(stage: &Stage<'_>) -> u64 {
 #[test]
 fn acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync() {
     const NAME: &str = "ext4::acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync";
-    inside_namespaces_of_root(NAME, || {
+    inside_root_namespaces(NAME, || {
         stage(DiskKind::Ext4, writer, |stage| {
             for round in 0..4 {
                 wait_for("some syncs", || (last_synced(stage) > 8 * 4096).then_some(()));
@@ -105,8 +105,8 @@ fn acknowledged_syncs_survive_a_power_cut_in_the_middle_of_another_sync() {
 
 #[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
-fn two_overlapping_power_cuts_are_one_and_the_last_to_end_restores_the_power() {
-    on_an_ext4(|stage| {
+fn overlapping_power_cuts_end_with_the_last_undo() {
+    with_ext4(|stage| {
         write_durably(&stage.path("log"), b"durable");
         append(&stage.path("log"), b", gone");
         assert_eq!(lost(&stage.cut_power(0, PowerLoss::Everything)).bytes, 6);
@@ -122,7 +122,7 @@ fn two_overlapping_power_cuts_are_one_and_the_last_to_end_restores_the_power() {
 #[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn unsupported_faults_are_refused_and_change_nothing() {
-    on_an_ext4(|stage| {
+    with_ext4(|stage| {
         write_durably(&stage.path("log"), b"durable");
         let daemon = stage.host.daemon().unwrap();
         let full = Fault::Disk { target: vec!["n1".to_owned()], fault: DiskFault::Full };
@@ -140,7 +140,7 @@ fn unsupported_faults_are_refused_and_change_nothing() {
 #[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
 fn a_disk_without_its_process_still_works_and_is_removed_with_its_evidence() {
-    on_an_ext4(|stage| {
+    with_ext4(|stage| {
         write_durably(&stage.path("log"), b"what was");
         stage.kill_the_disk();
         append(&stage.path("log"), b" seen");
@@ -161,8 +161,8 @@ fn a_disk_without_its_process_still_works_and_is_removed_with_its_evidence() {
 
 #[requires("root", "mkfs.ext4", "loop devices")]
 #[test]
-fn a_node_without_power_whose_disk_was_killed_is_started_on_what_is_there() {
-    on_an_ext4(|stage| {
+fn a_node_restarts_after_a_power_cut_even_if_its_disk_process_was_killed() {
+    with_ext4(|stage| {
         expect_start_without_disk(stage);
     });
 }

@@ -192,7 +192,7 @@ fn the_last_memory_fault_moves_the_process_back_and_removes_its_cgroup() {
 }
 
 #[test]
-fn no_cgroup_is_made_where_the_one_above_does_not_limit_memory() {
+fn no_cgroup_is_created_if_the_parent_lacks_the_memory_controller() {
     let host = GroupHost::new(LimitMechanism::CgroupV2, "cpu");
     let error = host.engine().apply(1, short_of_memory()).unwrap_err().to_string();
     // The injector falls back to rlimits.

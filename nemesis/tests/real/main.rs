@@ -1,11 +1,12 @@
-//! The nemesis on real processes, real network namespaces and real packets.
+//! Tests of the nemesis on real processes, network namespaces and packets.
 //!
-//! Tests that need namespaces run themselves again inside new user, network, mount and process namespaces, which the
-//! kernel takes away, with all that is in them, when the test ends.
+//! Tests that need namespaces re-execute themselves in new user, network, mount and PID namespaces, which the
+//! kernel destroys when the test ends.
 //!
-//! What takes a process of its own (a disk, a nemesis whose parent is killed) is this program again, in a [`namespaces::role`].
+//! Helper processes (a disk, a nemesis whose parent is killed) re-execute this binary in a
+//! [`namespaces::role`].
 
-#![allow(clippy::disallowed_methods, reason = "what these tests are about is a real machine")]
+#![allow(clippy::disallowed_methods, reason = "these tests need real time and real processes")]
 
 mod bench;
 mod clock;

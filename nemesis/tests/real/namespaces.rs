@@ -20,7 +20,7 @@ const ROLES: [(&str, fn(&str)); 5] = [
     ("disk", |file| run_disk(Path::new(file)).unwrap()),
     ("packets", |file| hold_packets(Path::new(file)).unwrap()),
     ("cpu", |file| limit_cpu(Path::new(file)).unwrap()),
-    ("writer", |directory| ext4::write_without_end(Path::new(directory))),
+    ("writer", |directory| ext4::write_forever(Path::new(directory))),
     ("nemesis", survival::be_the_nemesis),
 ];
 
@@ -48,10 +48,10 @@ const INSIDE: &str = "LABRYS_TEST_INSIDE_NAMESPACES";
 
 const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
-/// What the tests need, tried once before the test proper: a packet filter and a pair of virtual links.
+/// Probes the prerequisites of the tests: iptables and a veth pair.
 const PROBE: &str = "iptables-save -t filter >/dev/null && ip link add probe0 type veth peer name probe1";
 
-/// What tests of real file systems need besides: one in a file is made, mounted and unmounted.
+/// Also probes whether a file system image can be created, mounted and unmounted.
 const EXT4_PROBE: &str = "d=$(mktemp -d) && truncate -s 8M $d/image && PATH=$PATH:/usr/sbin:/sbin && mkfs.ext4 -q -F $d/image && \
     mkdir $d/mount && mount -t ext4 -o loop $d/image $d/mount && umount $d/mount && rm -r $d";
 
@@ -76,8 +76,9 @@ pub fn inside_namespaces(name: &str, body: impl FnOnce()) {
     run_inside(working_unshare().expect("namespaces with iptables and veth can be created"), name);
 }
 
-/// The same without a user namespace, where a real file system can be mounted. When it is over, no loop device has a file of the test's.
-pub fn inside_namespaces_of_root(name: &str, body: impl FnOnce()) {
+/// Like [`inside_namespaces`], but without a user namespace, so that a real file system can be mounted.
+/// Asserts that no loop device is left behind.
+pub fn inside_root_namespaces(name: &str, body: impl FnOnce()) {
     if is_inside() {
         return body();
     }

@@ -121,7 +121,7 @@ fn sorted(socket: &UdpSocket, count: usize) -> Vec<u32> {
 }
 
 #[test]
-fn messages_are_lost_by_chance_and_what_does_not_arrive_has_been_counted() {
+fn random_loss_matches_the_drop_counters() {
     with_sockets(|_, first, second, nemesis| {
         let half = LinkFault { loss_permille: 500, ..LinkFault::default() };
         let report = nemesis.apply(0, fault(half)).unwrap();
@@ -140,7 +140,7 @@ fn messages_are_lost_by_chance_and_what_does_not_arrive_has_been_counted() {
 }
 
 #[test]
-fn messages_are_late_and_none_is_lost() {
+fn messages_are_delayed_and_none_is_lost() {
     with_sockets(|_, first, second, nemesis| {
         nemesis.apply(0, fault(LinkFault { delay_ms: 20, ..LinkFault::default() })).unwrap();
         send_numbered(first, second, 50);

@@ -1,4 +1,4 @@
-//! Processes short of a processor or of memory: what is asserted is what the kernel says that they had, and that nothing is left.
+//! CPU and memory faults. The tests check the kernel's accounting, and that nothing is left behind.
 //!
 //! Memory limits are tested with and without control groups.
 
@@ -121,7 +121,7 @@ fn throttled(report: &FaultReport) -> (u64, u64, u64) {
 }
 
 #[test]
-fn a_busy_process_gets_its_share_of_a_cpu_and_all_of_it_again_afterwards() {
+fn a_busy_process_is_throttled_until_the_undo() {
     with_busy_process(|bench| {
         bench.uses(1);
         bench.with_nemesis(|nemesis| {
@@ -141,7 +141,7 @@ fn a_busy_process_gets_its_share_of_a_cpu_and_all_of_it_again_afterwards() {
 }
 
 #[test]
-fn of_two_cpu_limits_the_lower_one_counts_and_the_last_to_end_removes_everything() {
+fn the_lower_cpu_limit_wins_and_the_last_undo_cleans_up() {
     let share = |report: &FaultReport| {
         let shares = effects(report).into_iter().filter_map(|effect| match effect {
             Effect::CpuLimited { percent, .. } => Some(*percent),
@@ -165,7 +165,7 @@ fn of_two_cpu_limits_the_lower_one_counts_and_the_last_to_end_removes_everything
 }
 
 #[test]
-fn a_process_with_a_pause_and_a_cpu_limit_goes_on_when_both_have_ended() {
+fn a_paused_and_throttled_process_resumes_when_both_faults_end() {
     with_busy_process(|bench| {
         bench.with_nemesis(|nemesis| {
             nemesis.apply(0, cpu(10)).unwrap();
@@ -287,7 +287,7 @@ fn stay_within_memory_limit(bench: &Bench, has_groups: bool) {
 }
 
 #[test]
-fn a_process_gets_back_the_limits_with_which_it_was_started() {
+fn undo_restores_the_original_rlimits() {
     let bench = Bench::running(|place| {
         // A limit that differs from the node's default.
         let script = "ulimit -S -n 512; exec sleep 3600".to_owned();

@@ -163,7 +163,7 @@ fn heal_removes_the_copy_and_leaves_the_data_unless_it_was_being_restored() {
 }
 
 #[test]
-fn a_fault_that_ends_before_its_time_leaves_the_data_as_it_is() {
+fn a_fault_that_ends_early_leaves_the_data_unchanged() {
     let bench = counting(in_place);
     bench.with_nemesis(|nemesis| {
         nemesis.apply(0, restart(RestartData::Stale)).unwrap();

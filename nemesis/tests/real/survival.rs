@@ -15,7 +15,7 @@ use crate::local_host::{LocalHost, idle_daemon};
 use crate::namespaces::role;
 
 #[test]
-fn no_signal_ends_a_nemesis_and_the_end_of_its_input_undoes_everything() {
+fn the_nemesis_survives_signals_and_undoes_everything_at_eof() {
     let bench = Bench::running(idle_daemon);
     let (ours, theirs) = UnixStream::pair().unwrap();
     let words = role("nemesis");

@@ -143,7 +143,7 @@ fn an_anomaly_says_what_its_transactions_did() {
     let anomaly = IsolationAnomaly {
         name: "lost-update".to_owned(),
         violates: vec!["cursor-stability".to_owned()],
-        what: "2 transactions read 1 from key x, and each replaced it".to_owned(),
+        what: "2 transactions read 1 from key x, and each overwrote it".to_owned(),
         transactions: vec![transaction(0, "read x → 1, write x 2"), transaction(4, "read x → 1, write x 3")],
         dependencies: Vec::new(),
         is_shortest: true,

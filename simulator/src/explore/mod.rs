@@ -120,10 +120,10 @@ pub fn explore(bounds: &Bounds, defects: Defects) -> anyhow::Result<Explored> {
 
 fn search(bounds: &Bounds, defects: Defects, keeps_spent: bool) -> anyhow::Result<Explored> {
     let Bounds { nodes, highest_term, .. } = *bounds;
-    ensure!((2..=MAX_NODES).contains(&nodes), "{nodes} nodes cannot be explored: 2 or 3 can");
+    ensure!((2..=MAX_NODES).contains(&nodes), "{nodes} nodes cannot be explored: use 2 or 3");
     ensure!(
         (1..=MAX_TERMS as u64).contains(&highest_term),
-        "{highest_term} is not a highest term: use 1 to 7"
+        "{highest_term} is out of range for the highest term: use 1 to 7"
     );
     let cluster = Cluster::new(nodes, defects).map_err(anyhow::Error::msg)?;
     let mut first = State::default();
@@ -358,7 +358,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn removing_spent_answers_from_their_links_loses_no_state() {
+    fn removing_spent_replies_loses_no_state() {
         for (nodes, highest_term, restarts) in [(2, 4, 0), (2, 3, 1), (3, 2, 0)] {
             let bounds = Bounds { nodes, highest_term, restarts, ..Bounds::default() };
             let [with, without] =

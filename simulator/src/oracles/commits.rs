@@ -8,7 +8,7 @@ use labrys_store::server::Replica;
 
 /// Checks that a leader that advanced the global commit index committed an entry of its own term. An older entry can still be
 /// overwritten even if a majority has it (Raft paper, figure 8).
-pub(super) fn of_another_term(node: usize, replica: &Replica, status: &Status) -> Option<String> {
+pub(super) fn check_commit_term(node: usize, replica: &Replica, status: &Status) -> Option<String> {
     let (name, Status { commit, term: leads, .. }) = (node + 1, status);
     let term = replica.raft().term_at(*commit).filter(|term| term != leads)?;
     Some(format!("n{name} leads term {leads} and commits entry {commit} of term {term}"))
@@ -87,7 +87,7 @@ mod tests {
 
     /// No defect of the store decreases the commit index, so this oracle is tested directly.
     #[test]
-    fn a_commit_index_that_falls_and_an_entry_that_changes_are_detected() {
+    fn a_decreasing_commit_index_and_a_changed_entry_are_detected() {
         let mut commits = Commits::default();
         let all_of_term = |term| move |_| Some(Term(term));
         assert_eq!(commits.stepped(0, LogIndex(5), all_of_term(2)), (None, None));

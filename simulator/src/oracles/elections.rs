@@ -20,7 +20,7 @@ impl Elections {
         (first != node).then(|| format!("n{} and n{} both lead term {}", first + 1, node + 1, status.term))
     }
 
-    pub(super) fn answered_under_lease(&self, node: usize, status: &Status) -> Option<String> {
+    pub(super) fn served_lease_read(&self, node: usize, status: &Status) -> Option<String> {
         let (term, leader) = self.leaders.last_key_value().filter(|(term, _)| **term > status.term.0)?;
         let (name, leader) = (node + 1, leader + 1);
         Some(format!(

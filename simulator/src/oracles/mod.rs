@@ -147,7 +147,7 @@ impl Oracles {
         self.note(at_ns, Property::StateMachineSafety, differs);
         // The global commit index advanced, so this leader did the counting.
         if status.role == Role::Leader && status.commit.0 > committed_before {
-            let what = commits::of_another_term(node, replica, &status);
+            let what = commits::check_commit_term(node, replica, &status);
             self.note(at_ns, Property::CommitOfOwnTerm, what);
             let before = self.members.newest(node);
             let what = self.durability.committing(node, replica, status.commit, before);
@@ -182,8 +182,8 @@ impl Oracles {
     }
 
     /// Checks a read served under a lease that is valid by the node's own clock.
-    pub fn answered_under_lease(&mut self, at_ns: u64, node: usize, status: &Status) {
-        let what = self.elections.answered_under_lease(node, status);
+    pub fn served_lease_read(&mut self, at_ns: u64, node: usize, status: &Status) {
+        let what = self.elections.served_lease_read(node, status);
         self.note(at_ns, Property::ExclusiveLease, what);
     }
 

@@ -65,7 +65,7 @@ impl Step {
         let words: Vec<&str> = line.split_whitespace().collect();
         let node = |word: &str| match numbered(word, 'n') {
             Some(node) if node < nodes => Ok(node),
-            _ => Err(format!("`{word}` is none of the nodes n1 to n{nodes}")),
+            _ => Err(format!("`{word}` is not a node. Use n1 to n{nodes}")),
         };
         let client = |word: &str| {
             numbered(word, 'c')

@@ -105,7 +105,7 @@ fn figure_8_is_found_on_three_nodes_with_a_shortest_counterexample() {
 }
 
 #[test]
-fn each_of_these_defects_is_found() {
+fn exploration_finds_the_election_and_commit_defects() {
     is_found(&bounds(3, 1, 0), Defect::QuorumOffByOne, "election-safety");
     is_found(&bounds(3, 2, 1), Defect::VoteNotPersisted, "election-safety");
     is_found(&bounds(3, 2, 0), Defect::StaleVoteCounted, "election-safety");
@@ -124,7 +124,7 @@ fn exploration_is_deterministic_and_reports_hitting_the_state_limit() {
 
 #[test]
 fn invalid_bounds_are_refused() {
-    for (nodes, highest_term, why) in [(4, 2, "4 nodes cannot"), (3, 8, "8 is not a highest term")] {
+    for (nodes, highest_term, why) in [(4, 2, "4 nodes cannot"), (3, 8, "8 is out of range for the highest term")] {
         let refused = explore(&bounds(nodes, highest_term, 0), Defects::NONE).expect_err(why);
         assert!(refused.to_string().starts_with(why), "{refused}");
     }

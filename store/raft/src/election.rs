@@ -48,7 +48,7 @@ impl Node {
 
     /// Handles an election timeout.
     fn campaign(&mut self) {
-        let has_no_vote = self.was_removed || !self.may_be_needed_as_leader();
+        let has_no_vote = self.was_removed || !self.is_electable();
         if has_no_vote && !self.config.defects.has(Defect::RemovedNodeDisrupts) {
             // Learners, removed nodes and joining nodes only forget their leader.
             self.reset_election_deadline();
@@ -72,7 +72,7 @@ impl Node {
 
     /// Returns whether this node is a voter in the active or the committed configuration. A node removed by an
     /// uncommitted entry may be the only one that has the entry, and so the only one that can commit it (thesis 4.2.2).
-    fn may_be_needed_as_leader(&self) -> bool {
+    fn is_electable(&self) -> bool {
         let id = self.config.id;
         self.membership().is_voter(id) || self.configurations.at(self.commit).is_voter(id)
     }
@@ -245,7 +245,7 @@ impl Node {
     }
 
     /// Sends `Removed` and returns true if a committed configuration has removed candidate `from`. Its request can then
-    /// be dropped: ids are never reused, and its vote and log are not needed (see `may_be_needed_as_leader`).
+    /// be dropped: ids are never reused, and its vote and log are not needed (see `is_electable`).
     ///
     /// With pre-vote and check-quorum a removed node is harmless (thesis 4.2.3), but it would campaign forever if it
     /// was partitioned for as long as the leader tried to notify it.

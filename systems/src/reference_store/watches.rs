@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_reports_what_has_changed_since_the_one_that_it_resumes() {
+    fn a_resumed_watch_reports_the_changes_since_its_cursor() {
         let mut store = Store::new(Defects::NONE);
         assert_eq!(run(&mut store, "poll", Value::Nil), "[]");
         for text in ["#1", "#2"] {

@@ -37,7 +37,7 @@ pub(super) fn clear(engine: &mut Engine, host: &LocalHost, run_tag: &RunTag) -> 
     let mut report = CleanupReport { undone, ..CleanupReport::default() };
     if !host.has_external_process() {
         report.ended.extend(stop_daemon(host));
-        engine.end_nodes();
+        engine.shut_down_nodes();
         engine.settle(&[Family::Kill, Family::Clock, Family::Disk, Family::PowerCut]);
     }
     if let Err(failure) = engine.undo_all() {

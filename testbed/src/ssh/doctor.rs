@@ -46,7 +46,7 @@ const MODULES: &[(&str, &str, &str, &str)] = &[
     ("xt_TEE", "packet duplication", "mangle", "-j TEE --gateway UNUSED"),
     (
         "xt_NFQUEUE",
-        "packet delay, reordering and corruption, and limits of the bandwidth",
+        "packet delay, reordering and corruption, and bandwidth limits",
         "mangle",
         "-j NFQUEUE --queue-num 1 --queue-bypass",
     ),

@@ -1,4 +1,4 @@
-//! Tells the journals that this user wrote on this machine from those that came from elsewhere.
+//! Signs journals, to distinguish those that this user wrote on this machine from foreign ones.
 //!
 //! A journal names hosts to which `labrys heal` connects with the user's ssh keys. It therefore carries a keyed hash of these hosts. The key
 //! never leaves `$XDG_STATE_HOME/labrys/`; a host name or machine ID would not do, because any earlier artifact would reveal it.

@@ -264,7 +264,7 @@ async fn round_trip(running: &mut Running, line: &[u8]) -> Result<Completion, St
     })?;
     match parsed.id {
         Some(id) if id != running.id => {
-            Err(format!("the program answered operation {id} when it was asked for operation {}", running.id))
+            Err(format!("the program replied to operation {id} instead of operation {}", running.id))
         }
         _ => Ok(parsed),
     }

@@ -128,7 +128,7 @@ impl Generator for Split {
     }
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {
-        let chosen = self.chosen.take().expect("an operation is only taken after a peek that found it");
+        let chosen = self.chosen.take().expect("take follows a successful peek");
         let part = &mut self.parts[chosen];
         part.child.take(&context.restricted(&part.threads))
     }

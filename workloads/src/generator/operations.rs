@@ -59,7 +59,7 @@ impl<I: Iterator<Item = Op> + Send> Generator for FromIter<I> {
     }
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {
-        let op = self.operations.next().expect("an operation is only taken after a peek that found it");
+        let op = self.operations.next().expect("take follows a successful peek");
         assign(context, op)
     }
 }

@@ -35,7 +35,7 @@ impl Generator for Phases {
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {
         let child = self.children.front_mut();
-        child.expect("an operation is only taken after a peek that found it").take(context)
+        child.expect("take follows a successful peek").take(context)
     }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {
@@ -78,7 +78,7 @@ impl<F: FnMut(u64) -> G + Send, G: Generator> Generator for Cycle<F, G> {
     }
 
     fn take(&mut self, context: &Context<'_>) -> Invocation {
-        self.current.as_mut().expect("an operation is only taken after a peek that found it").take(context)
+        self.current.as_mut().expect("take follows a successful peek").take(context)
     }
 
     fn update(&mut self, context: &Context<'_>, event: &Event) {

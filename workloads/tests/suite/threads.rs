@@ -82,7 +82,7 @@ fn slow_operations_spread_over_all_threads() {
 }
 
 #[test]
-fn a_process_that_had_an_info_is_replaced_by_itself_plus_the_number_of_threads() {
+fn info_increments_the_process_id_by_the_thread_count() {
     let mut number = 0;
     let simulated = Simulation::new(3)
         .reply(move |invocation| {

@@ -307,7 +307,7 @@ impl<'p, const W: usize> Breadth<'p, W> {
 
     fn order(&mut self, meter: &Meter<'_>) -> Result<Vec<Taken>, Exhausted> {
         let best = self.frontier.iter().max_by_key(|one| (one.score(), std::cmp::Reverse(one.key())));
-        self.order_to(best.expect("a search stops with something").path, meter)
+        self.order_to(best.expect("a finished search has a result").path, meter)
     }
 
     fn order_to(&mut self, end: PathId, meter: &Meter<'_>) -> Result<Vec<Taken>, Exhausted> {

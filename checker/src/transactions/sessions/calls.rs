@@ -94,7 +94,7 @@ impl<'h> Calls<'h> {
                     wrong_argument(model, operation, &expected)
                 };
                 if *value == initial_values[key as usize] {
-                    return Err(twice("was there before the first operation"));
+                    return Err(twice("was the initial value"));
                 }
                 if let Some(other) = writers.insert((key, value.clone()), position) {
                     let event = calls.operations[other as usize].invoke_index();

@@ -119,7 +119,7 @@ fn sequential_violation(
     let exists =
         sequence::exists(accesses, &constraints, &calls.ends(), false, sequence::Effort::Complete, meter)?;
     let what =
-        "no order of all operations, with those of each process in their order, explains what was read";
+        "no total order that respects process order explains the reads";
     Ok((!exists).then(|| Evidence::Broken { what: what.to_owned(), events: Vec::new() }))
 }
 
@@ -157,7 +157,7 @@ impl Findings {
                 (Validity::Unknown, format!("no violation of {asked} was found, but {exhausted}"))
             }
             None if !are_related => {
-                let reason = "nothing was checked: no operation read what another one wrote";
+                let reason = "nothing was checked: no read observed a write";
                 (Validity::Unknown, reason.to_owned())
             }
             None => (Validity::Valid, String::new()),
@@ -188,7 +188,7 @@ impl Findings {
         };
         let case = self.weakest().into_iter().find(|(guarantee, _)| asked.implies(*guarantee));
         let what = case.and_then(|(_, evidence)| evidence.statement()).map_or("", |(what, _)| what);
-        format!("The operations violate {}.{holding} The reason: {what}.", violated.join(" and "))
+        format!("The operations violate {}.{holding} Violation: {what}.", violated.join(" and "))
     }
 }
 

@@ -135,7 +135,7 @@ fn cyclic_versions_are_values_without_an_order() {
     let text = "wx1; wx2; rx1; rx2; rx1";
     let linearizable = |text: &str| registers(text, Assumption::LinearizableKeys);
     assert_found(&[(text, &["cyclic-versions"], &["read-uncommitted"])], linearizable);
-    let condition = "if no transaction sees an earlier value than one that had ended";
+    let condition = "assuming linearizable keys";
     assert!(linearizable(text).reason.contains(condition));
     let verdict = registers("wx1; rx1; rx", Assumption::SequentialKeys);
     assert!(!anomalies(&verdict).contains("cyclic-versions"), "no process saw both: {verdict:#?}");
@@ -235,7 +235,7 @@ fn a_value_that_is_written_twice_is_refused() {
     let error = check(&history, &config).unwrap_err().to_string();
     assert_eq!(
         error,
-        "event 1: txn of the model rw-register wants each value written only once under a key, but has 1, which event 0 writes too"
+        "event 1: txn of the model rw-register wants values that are unique per key, but has 1, which event 0 writes too"
     );
     // A retry after a failure is not a duplicate write.
     assert_eq!(registers("wx1 fail; wx1; rx1", Assumption::Nothing).validity, Validity::Valid);

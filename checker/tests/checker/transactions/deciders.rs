@@ -128,11 +128,11 @@ fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
     };
     // In each case, process order determines the version order of x.
     let cases = [
-        ("0: wx3; 1: rx3 wx4 wy1; 0: ry wx5", "snapshot-isolation", "no order of all transactions"),
+        ("0: wx3; 1: rx3 wx4 wy1; 0: ry wx5", "snapshot-isolation", "no commit order that"),
         (
             "0: wx1; 0: wx2 wy2; 1: ry2 rx1",
             "read-atomic",
-            "T2 wrote 2 to key :x after T1, by what is assumed",
+            "T2 wrote 2 to key :x after T1, by the per-key order",
         ),
     ];
     for (text, asked, reason) in cases {

@@ -14,7 +14,7 @@ use labrys_workloads::generator::{
 use super::budget::OutageBudget;
 use crate::system::ClusterSignals;
 
-/// What a nemesis operation does to its fault.
+/// The effect of a nemesis operation on its fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
     /// Undo the fault. Sorts before `Apply`, so that at equal times one fault ends before the next begins.

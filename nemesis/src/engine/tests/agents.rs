@@ -33,12 +33,12 @@ fn a_settled_fault_counts_as_undone_and_its_node_is_not_touched() {
 }
 
 #[test]
-fn after_the_end_of_the_nodes_faults_are_undone_and_nothing_is_started() {
+fn undo_after_shutdown_starts_no_daemon() {
     let mut bench = bench(2);
     bench.apply(1, kill(&[1]));
     bench.apply(2, cut(&[(1, 2)]));
     bench.host(1).fail_next("start", 100);
-    bench.engine.end_nodes();
+    bench.engine.shut_down_nodes();
     bench.engine.undo_all().unwrap();
     assert_eq!(bench.states(), [ProcessState::Gone, ProcessState::Running]);
     assert!(bench.outstanding().is_empty() && bench.host(2).filter_lines().is_empty());

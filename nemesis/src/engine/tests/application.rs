@@ -143,7 +143,7 @@ fn a_failpoint_takes_effect_if_it_is_reached_and_is_cleared_when_the_fault_ends(
 }
 
 #[test]
-fn a_daemon_that_was_ended_by_a_failpoint_is_started_again() {
+fn a_daemon_that_exited_at_a_failpoint_is_restarted() {
     let mut bench = bench_with_failpoints();
     bench.apply(0, failpoint_of(&[1, 2], "exit"));
     bench.host(2).pass("sync");
@@ -170,11 +170,11 @@ fn a_daemon_that_was_ended_by_a_failpoint_is_started_again() {
 }
 
 #[test]
-fn after_the_end_of_the_nodes_a_failpoint_is_undone_and_nothing_is_started() {
+fn undoing_a_failpoint_after_shutdown_starts_no_daemon() {
     let mut bench = bench_with_failpoints();
     bench.apply(0, failpoint_of(&[1], "pause 5"));
     bench.host(1).crash();
-    bench.engine.end_nodes();
+    bench.engine.shut_down_nodes();
     let undone = bench.engine.undo_all().unwrap();
     assert!(
         undone.iter().all(|report| !report.evidence.took_effect),
@@ -185,7 +185,7 @@ fn after_the_end_of_the_nodes_a_failpoint_is_undone_and_nothing_is_started() {
 }
 
 #[test]
-fn of_two_faults_at_one_failpoint_the_last_to_end_clears_it() {
+fn a_shared_failpoint_is_cleared_by_the_last_undo() {
     let mut bench = bench_with_failpoints();
     bench.apply(0, failpoint_of(&[1], "pause 5"));
     bench.apply(1, failpoint_of(&[1], "error"));
@@ -198,7 +198,7 @@ fn of_two_faults_at_one_failpoint_the_last_to_end_clears_it() {
 }
 
 #[test]
-fn a_failpoint_is_cleared_from_the_journal_alone_and_stays_outstanding_until_it_is() {
+fn heal_clears_a_failpoint_and_keeps_it_outstanding_on_failure() {
     let mut bench = bench_with_failpoints();
     bench.apply(0, failpoint_of(&[1, 2], "pause 5"));
     bench.host(1).fail_next("failpoint clear", 1);
@@ -211,7 +211,7 @@ fn a_failpoint_is_cleared_from_the_journal_alone_and_stays_outstanding_until_it_
 }
 
 #[test]
-fn a_failpoint_of_a_daemon_that_a_pause_holds_is_cleared_when_the_pause_is_over() {
+fn a_paused_daemons_failpoint_is_cleared_after_it_resumes() {
     let mut bench = bench_with_failpoints();
     bench.apply(0, failpoint_of(&[1], "error"));
     bench.apply(1, Fault::Pause { target: nodes(&[1]) });

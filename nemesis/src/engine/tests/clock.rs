@@ -21,7 +21,7 @@ fn a_slow_clock_loses_time_and_keeps_its_offset_when_the_fault_is_undone() {
 }
 
 #[test]
-fn a_clock_jump_is_made_once_and_the_rate_of_another_fault_stays() {
+fn a_clock_jump_happens_once_and_preserves_another_faults_rate() {
     let mut bench = bench(1);
     bench.apply(0, clock_fault(&[1], ClockChange::Freeze));
     let before = bench.host(1).clock().0;
@@ -57,7 +57,7 @@ fn a_clock_fault_has_no_effect_while_a_stronger_one_is_active() {
 }
 
 #[test]
-fn a_clock_jump_that_was_requested_before_the_process_began_is_not_made_and_has_no_effect() {
+fn a_clock_jump_requested_before_process_start_has_no_effect() {
     let mut bench = bench(1);
     bench.host(1).state().clock.is_new = true;
     let report = bench.apply(0, clock_fault(&[1], ClockChange::JumpMs(500)));

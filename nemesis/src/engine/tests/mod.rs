@@ -172,7 +172,7 @@ fn a_partition_costs_two_commands_per_node_to_apply_and_one_to_verify() {
 }
 
 #[test]
-fn a_node_is_held_until_the_last_pause_or_kill_of_it_ends() {
+fn a_node_stays_down_until_its_last_pause_or_kill_ends() {
     let faults: [(fn(&[u8]) -> Fault<Nodes>, ProcessState); 2] =
         [(pause, ProcessState::Stopped), (kill, ProcessState::Gone)];
     for (fault, state) in faults {
@@ -192,7 +192,7 @@ fn a_node_is_held_until_the_last_pause_or_kill_of_it_ends() {
 }
 
 #[test]
-fn a_paused_node_can_be_killed_and_runs_when_it_is_started_again_during_the_pause() {
+fn a_paused_node_can_be_killed_and_restarted_during_the_pause() {
     let mut bench = bench(1);
     bench.apply(0, pause(&[1]));
     assert!(bench.apply(1, kill(&[1])).evidence.took_effect);
@@ -222,7 +222,7 @@ fn a_daemon_that_was_not_started_by_the_nemesis_is_left_alone() {
 }
 
 #[test]
-fn a_kill_is_refused_if_it_is_not_known_how_to_start_the_daemon_again() {
+fn a_kill_is_refused_without_a_start_command() {
     let mut bench = bench(2);
     bench.engine.daemons.remove("n2");
     let failure = bench.refusal(0, kill(&[1, 2]));
@@ -231,7 +231,7 @@ fn a_kill_is_refused_if_it_is_not_known_how_to_start_the_daemon_again() {
 }
 
 #[test]
-fn an_intent_is_on_the_disk_before_any_host_is_touched() {
+fn the_intent_is_durable_before_any_host_is_touched() {
     for fault in [cut(&[(1, 2)]), pause(&[2]), kill(&[2])] {
         let mut bench = bench(2);
         let journal = bench.journal.clone();
@@ -277,7 +277,7 @@ fn a_fault_whose_effect_cannot_be_verified_is_an_error() {
 }
 
 #[test]
-fn a_fault_that_cannot_be_undone_stays_active_and_in_the_journal_until_it_is() {
+fn a_fault_stays_active_and_journaled_until_its_undo_succeeds() {
     let mut bench = bench(3);
     bench.apply(0, cut(&[(1, 2), (1, 3)]));
     bench.apply(1, pause(&[1, 2]));
@@ -297,7 +297,7 @@ fn a_fault_that_cannot_be_undone_stays_active_and_in_the_journal_until_it_is() {
 }
 
 #[test]
-fn undoing_everything_repeats_what_fails_for_a_while() {
+fn undo_all_retries_transient_failures() {
     let mut bench = bench(2);
     bench.apply(0, cut(&[(1, 2)]));
     bench.host(2).fail_next("iptables-restore", 2);
@@ -318,7 +318,7 @@ fn a_daemon_that_exits_right_after_its_start_is_reported() {
 }
 
 #[test]
-fn ids_are_used_once_and_undoing_twice_is_no_error() {
+fn ids_are_unique_and_undo_is_idempotent() {
     let mut bench = bench(2);
     bench.apply(0, pause(&[1]));
     assert!(bench.engine.apply(0, pause(&[2])).is_err());
@@ -330,7 +330,7 @@ fn ids_are_used_once_and_undoing_twice_is_no_error() {
 }
 
 #[test]
-fn nodes_that_do_not_exist_are_refused_without_touching_those_that_do() {
+fn unknown_nodes_are_refused_before_any_host_is_touched() {
     let mut bench = bench(2);
     for fault in [pause(&[1, 9]), kill(&[1, 9]), cut(&[(1, 2), (9, 1)]), cut(&[(1, 9)])] {
         let failure = bench.engine.apply(0, fault).unwrap_err();
@@ -368,7 +368,7 @@ fn a_journal_that_fills_up_later_does_not_keep_faults_from_being_undone() {
 }
 
 #[test]
-fn the_journal_alone_is_enough_to_heal_and_healing_twice_changes_nothing() {
+fn heal_needs_only_the_journal_and_is_idempotent() {
     let mut bench = bench(3);
     bench.apply(0, cut(&[(1, 2), (2, 1)]));
     bench.apply(1, pause(&[1, 3]));

@@ -81,7 +81,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_is_left_after_faults_that_overlap_nodes_that_crash_and_steps_that_fail(
+    fn overlapping_faults_crashes_and_failed_steps_leave_nothing_behind(
         actions in proptest::collection::vec(any_action(), 0..24)
     ) {
         let mut bench = bench(3);

@@ -102,7 +102,7 @@ impl DaemonClock for Clock<'_> {
         let course = self.course()?;
         if course.rate_permille != rate_permille {
             let detail = format!(
-                "its clock is set to run at {} thousandths of the machine's rate instead of {rate_permille}",
+                "its clock is set to run at {} per mille of the machine's rate instead of {rate_permille}",
                 course.rate_permille
             );
             return Err(detail.into());

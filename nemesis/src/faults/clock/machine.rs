@@ -37,7 +37,7 @@ fn objection(change: ClockChange) -> Option<String> {
         ClockChange::DriftPercent(_) => {
             Some(format!("a machine's own clock can run {MAX_DRIFT_PERCENT} percent fast or slow at most"))
         }
-        ClockChange::Freeze => Some("a machine's own clock cannot stand still".to_owned()),
+        ClockChange::Freeze => Some("a machine's own clock cannot be frozen".to_owned()),
     }
 }
 

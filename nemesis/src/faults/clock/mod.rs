@@ -86,13 +86,13 @@ impl fmt::Display for ClockChange {
 }
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("clock", "clocks run at rates that differ by less than a tenth", any_clock),
+    KindSpec::new("clock", "clock rates differ by less than 10 %", any_clock),
     KindSpec::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, aim| {
         clock_jump(50..=5_000, rng, aim)
     }),
     KindSpec::new(
         "clock-jump-hours",
-        "clocks jump ahead by one to three hours, which breaks leases and ends sessions: a correct store may fail under this",
+        "clocks jump ahead by one to three hours, which breaks leases and ends sessions: even a correct store may fail",
         |rng, aim| clock_jump(HOUR_MS..=3 * HOUR_MS, rng, aim),
     )
     .with_stream("clock-leap"),
@@ -106,7 +106,7 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
     KindSpec::sequence(
         "clock-strobe",
-        "clocks run alternately far too fast and far too slow, which breaks leases",
+        "clocks alternate between very fast and very slow, which breaks leases",
         strobe,
     ),
     KindSpec::sequence(

@@ -54,7 +54,7 @@ impl<'a> Cluster<'a> {
             Some((name.as_str(), daemon.commands.as_ref()?.membership.as_deref()?))
         });
         // Waiting here delays the end of other faults, which may be what blocks the change.
-        let mut others = node.engine.active_besides(node.fault_id());
+        let mut others = node.engine.active_except(node.fault_id());
         let has_other_faults = others.any(|other| other.resolved.family() != Family::Membership);
         let settle_ms = node.engine.timeouts.settle_ms / if has_other_faults { 10 } else { 2 };
         let timeouts = Timeouts { settle_ms, poll_ms: POLL_INTERVAL_MS, ..node.engine.timeouts };
@@ -111,7 +111,7 @@ impl<'a> Cluster<'a> {
                 _ if *manner == ChangeMode::Observe => Ok(()),
                 Step::Change(change) if *manner == ChangeMode::AtOnce => {
                     *manner = ChangeMode::Plain;
-                    self.ask_all_at_once(&leaders, change)
+                    self.query_all(&leaders, change)
                 }
                 step => {
                     self.take(leader, step, *manner == ChangeMode::Joint).map(|()| *has_progressed = true)
@@ -230,7 +230,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Sends every removal to every claimed leader concurrently. A correct cluster serializes them.
-    fn ask_all_at_once(&self, leaders: &[(String, Members)], change: &Change) -> StepResult {
+    fn query_all(&self, leaders: &[(String, Members)], change: &Change) -> StepResult {
         let engine = self.node.engine;
         std::thread::scope(|threads| {
             for (leader, _) in leaders {
@@ -308,7 +308,7 @@ mod tests {
     use crate::journal::Journal;
 
     #[test]
-    fn a_node_short_of_cpu_time_is_asked_and_a_suspended_one_is_not() {
+    fn throttled_nodes_are_queried_and_suspended_ones_are_not() {
         let host = fake_host(1);
         let process = host.daemon().unwrap().unwrap();
         let target = || vec!["n1".to_owned()];

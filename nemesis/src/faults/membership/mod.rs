@@ -65,7 +65,7 @@ impl fmt::Display for MembershipChange {
 pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "membership",
-        "members are removed, demoted, replaced and brought back, leadership is transferred (not over ssh)",
+        "members are removed, demoted, replaced and re-added; leadership is transferred (not over ssh)",
         |rng, aim| {
             use MembershipChange::{Demote, Remove, Replace, Transfer};
             membership(*[Remove, Demote, Replace, Transfer].choose(rng)?, rng, aim)
@@ -73,13 +73,13 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
     KindSpec::new(
         "membership-remove",
-        "members are removed, and come back as new ones (not over ssh)",
+        "members are removed and re-added with new IDs (not over ssh)",
         |rng, aim| membership(MembershipChange::Remove, rng, aim),
     ),
-    KindSpec::new("membership-demote", "members lose their votes (not over ssh)", |rng, aim| {
+    KindSpec::new("membership-demote", "voters are demoted to learners (not over ssh)", |rng, aim| {
         membership(MembershipChange::Demote, rng, aim)
     }),
-    KindSpec::new("membership-replace", "members are replaced at once (not over ssh)", |rng, aim| {
+    KindSpec::new("membership-replace", "members are replaced in one joint change (not over ssh)", |rng, aim| {
         membership(MembershipChange::Replace, rng, aim)
     }),
     KindSpec::new("membership-transfer", "another node becomes the leader (not over ssh)", |rng, aim| {
@@ -132,7 +132,7 @@ impl Injector for Membership {
             if *change == MembershipChange::Demote { Role::Learner } else { Role::Out },
         );
         let is_replaced = |name: &String| {
-            let mut others = node.engine.active_besides(node.fault_id());
+            let mut others = node.engine.active_except(node.fault_id());
             others.any(|other| is_replacing(other) && other.resolved.nodes().contains(&name.as_str()))
         };
         let has_vote = |(name, standing): &(&String, &Role)| **standing == Role::Voter && !is_replaced(name);
@@ -204,7 +204,7 @@ fn has(fault: &ActiveFault, matches: fn(&Effect) -> bool) -> bool {
 /// Returns the role of each node under the other active faults. It depends only on their set, not on their order.
 fn wanted(node: &Node<'_>) -> BTreeMap<String, Role> {
     let mut wanted = cluster_nodes(node.engine).map(|node| (node.clone(), Role::Voter)).collect();
-    for other in node.engine.active_besides(node.fault_id()).filter(|other| !was_refused(other)) {
+    for other in node.engine.active_except(node.fault_id()).filter(|other| !was_refused(other)) {
         match &other.resolved {
             Fault::Membership { target, change: MembershipChange::Remove } => {
                 cap_roles(&mut wanted, target, Role::Out);

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_removed_comes_back_as_another_member_on_an_empty_disk() {
+    fn a_removed_node_rejoins_with_a_new_id_and_an_empty_disk() {
         let mut cluster = cluster(3);
         cluster.want("n2", Role::Out);
         let remove = Change { remove: vec![2], ..Change::default() };
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_step_waits_for_a_change_under_way_and_for_a_member_that_does_not_answer() {
+    fn the_next_step_waits_for_pending_changes_and_unresponsive_members() {
         let mut cluster = cluster(3);
         cluster.want("n2", Role::Learner);
         for (joint, committed) in [(true, true), (false, false)] {

@@ -57,7 +57,7 @@ fn is_test(code: &BTreeMap<String, String>, tests: &BTreeMap<String, String>, na
 }
 
 #[test]
-fn everything_that_the_document_names_exists() {
+fn paper_md_references_exist() {
     let root = env!("CARGO_MANIFEST_DIR");
     let (code, tests) = (sources(&format!("{root}/src"), ""), sources(&format!("{root}/tests"), ""));
     let rows = include_str!("../../PAPER.md").lines().filter(|line| line.starts_with("| "));

@@ -39,7 +39,7 @@ use crate::oracle::{Property, Violation, violated};
 use crate::render;
 
 #[test]
-fn scenario_files_happen_as_written() {
+fn scenario_files_match_their_expected_output() {
     walk(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios"), |file| {
         let mut script = Script::new();
         file.run(|case| -> Result<String, DataDrivenError> {

@@ -611,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_of_power_may_keep_a_later_block_and_lose_an_earlier_one() {
+    fn power_loss_may_keep_a_later_block_and_lose_an_earlier_one() {
         let mut disk = with_file();
         disk.append("a", &[7; 2 * BLOCK_BYTES]).unwrap();
         let mut answers = [0, 2 * BLOCK_BYTES as u64, 0, 1].into_iter();

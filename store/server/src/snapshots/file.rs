@@ -177,7 +177,7 @@ pub(super) fn describe(disk: &dyn Disk, name: &str) -> Result<Snapshot, StorageE
     let (found, tail) = (read(0, HEADER_BYTES)?, read(length - TAIL_BYTES, TAIL_BYTES)?);
     let number = |bytes: &[u8]| u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
     if found[..4] != MAGIC || tail[8..] != MAGIC {
-        return Err(damaged("its first or its last bytes are not those of a snapshot"));
+        return Err(damaged("its magic number is missing"));
     }
     if found[4..] != VERSION.to_le_bytes() {
         let detail = format!("its format has version {}, not {VERSION}", number(&found[4..]));

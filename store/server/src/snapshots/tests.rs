@@ -94,7 +94,7 @@ fn with_snapshot_not_atomic_file_a_partial_snapshot_replaces_a_complete_one() {
 }
 
 #[test]
-fn with_no_dir_fsync_a_snapshot_vanishes_in_a_loss_of_power() {
+fn with_no_dir_fsync_power_loss_loses_a_snapshot() {
     let disk = SimulatedDisk::new();
     let mut store = open_with(&disk, Defects::NONE.with(Defect::NoDirFsync));
     take(&mut store, 4).unwrap();

@@ -36,8 +36,7 @@ impl fmt::Display for Repair {
         let Repair { file, offset, dropped_bytes, detail } = self;
         write!(
             formatter,
-            "cut {dropped_bytes} bytes off {file} at byte {offset}: {detail}, and nothing intact follows (a write that a crash interrupted, unless \
-             the medium has damaged the last record)"
+            "cut {dropped_bytes} bytes off {file} at byte {offset}: {detail}, and nothing intact follows (a torn write, unless the disk corrupted the last record)"
         )
     }
 }

@@ -240,7 +240,7 @@ fn three_groups(defect: Defect, kept: u64) -> SimulatedDisk {
 }
 
 #[test]
-fn with_no_dir_fsync_a_segment_vanishes_in_a_loss_of_power() {
+fn with_no_dir_fsync_power_loss_loses_a_segment() {
     let disk = three_groups(Defect::NoDirFsync, 0);
     assert!(open(&disk).recovered.entries.len() < 3, "entries that were durable are gone");
     let disk = three_groups(Defect::SnapshotNotAtomicFile, 0);

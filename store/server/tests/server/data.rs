@@ -154,7 +154,7 @@ fn watch_does_not_block_shutdown() {
 
 /// The watcher does not read while far more is written than the buffers hold.
 #[test]
-fn slow_watcher_is_told_the_oldest_available_revision() {
+fn slow_watcher_gets_the_oldest_available_revision() {
     block_on(async {
         let cluster = Cluster::start(1);
         let mut client = cluster.client(0);

@@ -90,7 +90,7 @@ struct State {
     watchdog: Option<Arc<Watchdog>>,
     /// Faults that a restarted agent undid early, with the time at which we learned of it.
     ended_early: BTreeMap<u64, (FaultReport, Instant)>,
-    /// Why the connection was closed for good.
+    /// Why the connection was closed permanently.
     closed: Option<String>,
     lost: u64,
 }

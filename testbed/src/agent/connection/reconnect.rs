@@ -178,7 +178,8 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// Sends heartbeats until the connection is closed for good. A stalled peer blocks this until the watchdog fires.
+    /// Sends heartbeats until the connection is closed permanently. A stalled peer blocks this until the
+    /// watchdog fires.
     pub(super) fn send_heartbeats(&self) {
         loop {
             let state = lock(&self.state);

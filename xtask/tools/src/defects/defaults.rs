@@ -42,7 +42,7 @@ const CHECKS: [Checks; 2] = [Checks::All, Checks::BlackBox];
 #[derive(Serialize)]
 struct DefectResult {
     defect: &'static str,
-    is_set_aside: bool,
+    is_held_out: bool,
     /// Why the simulator cannot express the defect, if so.
     not_simulated: Option<&'static str>,
     /// Why no history can show the defect, if so.
@@ -102,7 +102,7 @@ pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow::Resu
         return Err(invalid("--markdown", "the table has all defects. Add --set-aside".to_owned()).into());
     }
     let is_wanted =
-        |file: &&&DefectFile| arguments.set_aside || !arguments.only.is_empty() || !file.is_set_aside();
+        |file: &&&DefectFile| arguments.set_aside || !arguments.only.is_empty() || !file.is_held_out();
     let files: Vec<&'static DefectFile> = files.iter().filter(is_wanted).copied().collect();
     let started = Instant::now();
     let defects = search_all(&files, arguments);
@@ -144,7 +144,7 @@ fn search_all(files: &[&'static DefectFile], arguments: &Arguments) -> Vec<Defec
     let is_simulated = arguments.testbed == SIMULATOR;
     let result = |file: &&'static DefectFile| DefectResult {
         defect: file.name(),
-        is_set_aside: file.is_set_aside(),
+        is_held_out: file.is_held_out(),
         not_simulated: file.not_simulated().filter(|_| is_simulated),
         hidden_from_clients: file.hidden_from_clients(),
         all: Vec::new(),
@@ -331,8 +331,8 @@ fn markdown(defects: &[DefectResult], correct_store: &CorrectStore) -> String {
     let mut text = String::new();
     let groups =
         [("Defects that the defaults may be tuned to", false), ("Defects that were set aside", true)];
-    for (title, is_set_aside) in groups {
-        let defects = || defects.iter().filter(move |defect| defect.is_set_aside == is_set_aside);
+    for (title, is_held_out) in groups {
+        let defects = || defects.iter().filter(move |defect| defect.is_held_out == is_held_out);
         let count = defects().count();
         // With `--seeds 0`, only the correct store runs.
         if defects().all(|defect| defect.all.is_empty()) {
@@ -413,9 +413,9 @@ mod tests {
 
     #[test]
     fn the_table_reports_the_defects_that_were_set_aside_apart() {
-        let result = |defect, is_set_aside, all, black_box| DefectResult {
+        let result = |defect, is_held_out, all, black_box| DefectResult {
             defect,
-            is_set_aside,
+            is_held_out,
             not_simulated: None,
             hidden_from_clients: None,
             all: vec![all],
@@ -466,7 +466,7 @@ mod tests {
     #[test]
     fn about_a_third_of_the_defects_is_set_aside() {
         let files = &*labrys_simulator::defects::DEFECTS;
-        let count = files.iter().filter(|file| file.is_set_aside()).count();
+        let count = files.iter().filter(|file| file.is_held_out()).count();
         assert!((files.len() / 5..=files.len() / 2).contains(&count), "{count} of {}", files.len());
     }
 }

@@ -241,7 +241,7 @@ fn swap_twice(defects: Defects) -> [Reply; 2] {
 }
 
 #[test]
-fn of_two_swaps_of_the_same_value_one_succeeds() {
+fn only_one_of_two_conflicting_swaps_succeeds() {
     let [first, second] = swap_twice(Defects::NONE);
     assert!(is(&first, &StepResult::Swapped), "{first:?}");
     assert!(is(&second, &StepResult::NotSwapped { actual: Some(Bytes::from_static(b"1")) }), "{second:?}");
