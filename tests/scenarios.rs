@@ -66,9 +66,7 @@ fn a_scenario_file_runs_and_an_invalid_step_is_rejected() {
     let script =
         "start all\nelect n2\nclient c1 at n2: write x 1\nwait for c1\nclient c1 at n2: read x\nwait for c1";
     run(script).expect_code(0);
-    run("start all\nelect n4")
-        .expect_code(USAGE)
-        .expect_words(&["step 2: `n4` is not a node. Use n1 to n3"]);
+    run("start all\nelect n4").expect_code(USAGE).expect_words(&["step 2: `n4` is not a node. Use n1 to n3"]);
 }
 
 #[test]

@@ -155,8 +155,8 @@ fn by_anomaly(violation: Violation, verdict: &Verdict, level: Level) -> Vec<Viol
             continue;
         };
         let name = format!("{}/{}", violation.name, anomaly.name);
-        if anomalies.iter().all(|known| known.name != of) {
-            anomalies.push(Violation { name, message: anomaly.message.clone() });
+        if anomalies.iter().all(|known| known.name != name) {
+            anomalies.push(Violation { name, message: anomaly.what.clone() });
         }
     }
     if has_other_evidence || anomalies.is_empty() {
@@ -212,7 +212,7 @@ mod tests {
         Evidence::Anomaly(IsolationAnomaly {
             name: name.to_owned(),
             violates: vec![violates.to_owned()],
-            message: format!("{name} of T1"),
+            what: format!("{name} of T1"),
             transactions: Vec::new(),
             dependencies: Vec::new(),
             is_shortest: true,
@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn each_forbidden_anomaly_is_one_violation() {
         let lost = || anomaly("lost-update", "snapshot-isolation");
-        let other = || Evidence::Broken { message: "two leaders".to_owned(), events: Vec::new() };
+        let other = || Evidence::Broken { what: "two leaders".to_owned(), events: Vec::new() };
         assert_eq!(names(Vec::new()), ["isolation"]);
         assert_eq!(names(vec![other()]), ["isolation"]);
         let several =

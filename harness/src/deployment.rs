@@ -13,7 +13,7 @@ use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
 use crate::config::{ATTACHED, ClockBy, SSH, TestConfig};
 use crate::faults::planned;
 use crate::run_directory::RunDirectory;
-use crate::system::{Cluster, ClusterSettings, NodeClock, AttachedCluster, System, find_programs, not_found};
+use crate::system::{AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_programs, not_found};
 
 pub(crate) struct Deployment {
     pub testbed: Testbed,

@@ -26,7 +26,8 @@ use crate::config::{ConfigError, InboundCut, TestConfig};
 use crate::deployment::Deployment;
 use crate::fail_fast::{self, FailFast};
 use crate::faults::{
-    FaultDriver, NemesisProcess, NemesisSetup, OutageBudget, PlannedFaults, SkippedFaults, planned, unplanned_faults,
+    FaultDriver, NemesisProcess, NemesisSetup, OutageBudget, PlannedFaults, SkippedFaults, planned,
+    unplanned_faults,
 };
 use crate::interpreter::{
     Components, Counters, EventSink, Interpreter, InterpreterConfig, NemesisDriver, NoNemesis, Stop,

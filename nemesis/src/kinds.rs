@@ -200,7 +200,8 @@ impl FromStr for FaultKind {
         let (name, target) = text.split_once(':').map_or((text, None), |(name, target)| (name, Some(target)));
         let spec = specs().find(|spec| spec.name == name).ok_or_else(|| {
             let similarity = |known: &str| strsim::jaro_winkler(name, known);
-            let closest = specs().map(|spec| spec.name).max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+            let closest =
+                specs().map(|spec| spec.name).max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
             unknown(&format!(
                 "the closest is `{}`, and `labrys test --help` lists all",
                 closest.unwrap_or_default()

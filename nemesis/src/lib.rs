@@ -52,9 +52,10 @@ pub use engine::{Engine, Programs, heal};
 pub use evidence::{Effect, Evidence, Limit, LimitMechanism, NodeFailure, Observation, Step};
 pub use faketime::{ClockMechanism, LIBFAKETIME_FIX, Libfaketime, find_libfaketime};
 pub use faults::{
-    CLIENTS, ClockChange, Cut, DiskFault, Family, Fault, Link, LinkFault, MembershipChange, Nodes,
-    PartitionShape, PlannedCut, PowerLoss, MemoryLimitRecord, ResourceFault, RestartData,
-    why_unsupported_by_machine_clock, may_have_run_out_of_memory, memory_limits_file, remove_control_groups, try_partition,
+    CLIENTS, ClockChange, Cut, DiskFault, Family, Fault, Link, LinkFault, MembershipChange,
+    MemoryLimitRecord, Nodes, PartitionShape, PlannedCut, PowerLoss, ResourceFault, RestartData,
+    may_have_run_out_of_memory, memory_limits_file, remove_control_groups, try_partition,
+    why_unsupported_by_machine_clock,
 };
 pub use host::{DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal};
 pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};
@@ -68,6 +69,6 @@ pub use record::{InjectedFault, ScheduleWriter, read_schedule};
 pub use replay::{FaultList, TimedFault};
 pub use resolve::{Resolver, View, resolve};
 pub use sequences::Window;
-pub use serve::{ServeConfig, start_high_priority_session, ignore_terminal_signals, serve};
+pub use serve::{ServeConfig, ignore_terminal_signals, serve, start_high_priority_session};
 pub use target::{Target, is_reserved};
-pub use trigger::{Condition, TriggerEvent, Trigger};
+pub use trigger::{Condition, Trigger, TriggerEvent};

@@ -10,7 +10,7 @@ use crate::lines::FileError;
 use crate::planner::{Schedule, Scheduled};
 use crate::record::{InjectedFault, read_schedule};
 use crate::target::Target;
-use crate::trigger::{Condition, TriggerEvent, Trigger};
+use crate::trigger::{Condition, Trigger, TriggerEvent};
 
 /// A fault with its timing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -124,7 +124,9 @@ impl FaultList {
             return None;
         };
         let exists = usize::try_from(other).is_ok_and(|other| other != position && other <= self.0.len());
-        (!exists).then(|| format!("after: fault {other} is not one of the other faults (the list has {})", self.0.len()))
+        (!exists).then(|| {
+            format!("after: fault {other} is not one of the other faults (the list has {})", self.0.len())
+        })
     }
 
     /// Returns the families of the faults.
@@ -259,7 +261,10 @@ drift-percent = -50
         let after = Some(TriggerEvent::FaultUndone(3));
         list.0[2] = TimedFault { after, ..TimedFault::at(70, 5, Fault::Kill { target: Target::All }) };
         let problem = list.first_out_of_range().unwrap();
-        assert!(problem.contains("after: fault 3 is not one of the other faults (the list has 3)"), "{problem}");
+        assert!(
+            problem.contains("after: fault 3 is not one of the other faults (the list has 3)"),
+            "{problem}"
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
-use labrys_nemesis::{Programs, machine_clock, ignore_terminal_signals};
+use labrys_nemesis::{Programs, ignore_terminal_signals, machine_clock};
 use labrys_testbed::agent::{ThisMachine, attach, heal, serve, take_listener};
 
 use super::processes::{CPU, PACKETS, this_program};

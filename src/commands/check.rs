@@ -460,9 +460,8 @@ fn read(file: &Path, arguments: &Arguments) -> anyhow::Result<ReadReport> {
 impl Arguments {
     /// What the checker may use for one file.
     fn budget<'c>(&self, clock: &'c (dyn Fn() -> Duration + Sync)) -> Budget<'c> {
-        let memory_limit = self
-            .memory_limit
-            .map_or_else(memory_budget_bytes, |mebibytes| mebibytes.saturating_mul(1 << 20));
+        let memory_limit =
+            self.memory_limit.map_or_else(memory_budget_bytes, |mebibytes| mebibytes.saturating_mul(1 << 20));
         Budget::unlimited()
             .with_time_limit(clock, self.check_time_limit)
             .with_memory_limit_bytes(memory_limit)

@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::Context;
 use labrys_harness::faults::NemesisSetup;
 use labrys_nemesis::{
-    Timeouts, Programs, ServeConfig, start_high_priority_session, hold_packets, limit_cpu, ignore_terminal_signals,
-    run_disk, serve,
+    Programs, ServeConfig, Timeouts, hold_packets, ignore_terminal_signals, limit_cpu, run_disk, serve,
+    start_high_priority_session,
 };
 use labrys_testbed::hosts_from;
 

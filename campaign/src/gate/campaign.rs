@@ -123,7 +123,8 @@ impl Campaign {
             if let Err(error) = self.shrink_into(&file, &config, violation) {
                 runner.warn(&format!("{error:#}"));
             }
-            let is_same = |again: &&RunResult| again.violates.iter().any(|other| other.name == violation.name);
+            let is_same =
+                |again: &&RunResult| again.violates.iter().any(|other| other.name == violation.name);
             let (repetitions, failed) =
                 (repeated.len() as u64, repeated.iter().filter(is_same).count() as u64);
             reproductions

@@ -65,8 +65,7 @@ pub(super) fn check(
         let balances = balances(value)
             .ok_or_else(|| wrong_result(NAME, operation, "the balances {0 50, 1 50}", value))?;
         findings.observe(1);
-        if let Some(account) =
-            without_balance(value).iter().find(|account| !initially_nil.contains(account))
+        if let Some(account) = without_balance(value).iter().find(|account| !initially_nil.contains(account))
         {
             findings.add("nil-balance", &[operation], &format!("account {account} has no balance"));
             continue;

@@ -77,10 +77,14 @@ impl Findings {
         let first = self.kinds.iter().flat_map(|kind| &kind.examples).next().and_then(Evidence::statement);
         let (validity, reason) = match first {
             Some((what, _)) => (Validity::Invalid, format!("{}: {what}", counts.join(", "))),
-            None if self.observations == 0 => {
-                (Validity::Unknown, "nothing was checked: no operation returned a result that could reveal a violation".to_owned())
+            None if self.observations == 0 => (
+                Validity::Unknown,
+                "nothing was checked: no operation returned a result that could reveal a violation"
+                    .to_owned(),
+            ),
+            None => {
+                self.unknown_reason.map_or((Validity::Valid, String::new()), |why| (Validity::Unknown, why))
             }
-            None => self.unknown_reason.map_or((Validity::Valid, String::new()), |why| (Validity::Unknown, why)),
         };
         let mut statistics = self.statistics;
         for kind in &self.kinds {

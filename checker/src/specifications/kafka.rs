@@ -176,8 +176,10 @@ impl<'h> Logs<'h> {
             for (rank, same) in of_log.chunk_by(|a, b| a.1 == b.1).enumerate() {
                 if let [first, second, ..] = same {
                     let [one, other] = [first, second].map(|found| self.records[found.2].value);
-                    let message =
-                        format!("offset {} of log {} holds both {one} and {other}", first.1, self.names[first.0]);
+                    let message = format!(
+                        "offset {} of log {} holds both {one} and {other}",
+                        first.1, self.names[first.0]
+                    );
                     findings.add(
                         "inconsistent-offset",
                         &[&operations[first.3], &operations[second.3]],
@@ -341,11 +343,13 @@ impl<'h> Logs<'h> {
                     (Some(_), _) => "reordered",
                 };
                 let (first, second) = (self.describe(previous), self.describe(record));
-                
-let message = match access.poll {
-Some(_) => format!("process {process} polled {first} and then {second}"),
-None => format!("process {process} sent {first} and then {second}, which got a smaller offset"),
-};
+
+                let message = match access.poll {
+                    Some(_) => format!("process {process} polled {first} and then {second}"),
+                    None => format!(
+                        "process {process} sent {first} and then {second}, which got a smaller offset"
+                    ),
+                };
                 findings.add(kind, &[&operations[before.operation], operation], &message);
             }
         }
@@ -362,7 +366,8 @@ pub(super) fn check(
         match operation.f() {
             "txn" | "send" | "poll" => {
                 let expected = "steps [[:send key value] [:poll] …]";
-                logs.add_steps(operations, number).ok_or_else(|| wrong_argument(NAME, operation, expected))?;
+                logs.add_steps(operations, number)
+                    .ok_or_else(|| wrong_argument(NAME, operation, expected))?;
             }
             // Control operations in Jepsen's histories.
             "assign" | "subscribe" | "crash" | "debug-topic-partitions" => {}

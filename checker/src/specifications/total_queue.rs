@@ -102,7 +102,9 @@ pub(super) fn check(
         let last: Vec<&Operation<'_>> = counts.last.into_iter().collect();
         findings.observe(counts.dequeued);
         let attempts = counts.enqueued + counts.maybe_enqueued;
-        if attempts == 0 || counts.first_dequeue.is_some_and(|first_dequeue| Some(first_dequeue) < counts.first_enqueue) {
+        if attempts == 0
+            || counts.first_dequeue.is_some_and(|first_dequeue| Some(first_dequeue) < counts.first_enqueue)
+        {
             let when = if attempts == 0 { "but never enqueued" } else { "before it was enqueued" };
             findings.add("unexpected", &last, &format!("{value} was dequeued {when}"));
         } else if counts.dequeued > attempts {

@@ -80,8 +80,7 @@ fn a_release_that_may_have_had_an_effect_ends_it() {
 fn the_evidence_has_both_acquisitions_and_the_model_of_locks_brings_the_checker() {
     let twice = history(&[acquire(0, 0, 10, 5), acquire(1, 200, 212, 6)], None);
     let verdict = verdict(&twice);
-    let what =
-        "the lock was granted to two clients: with token 5 for 1000 ms, and with token 6 at most 212 ms later";
+    let what = "the lock was granted to two clients: with token 5 for 1000 ms, and with token 6 at most 212 ms later";
     assert_eq!(verdict.reason, what);
     let [Evidence::Broken { events, .. }] = &verdict.evidence[..] else { panic!("{verdict:?}") };
     assert_eq!(events, &[0, 1, 2, 3]);

@@ -21,7 +21,8 @@ impl TestConfig {
         let mut options = self.essential_options();
         options.remove("faults");
         let simulation = options.remove("simulation");
-        let mut text: String = comment.lines().flat_map(comment_lines).map(|line| format!("{line}\n")).collect();
+        let mut text: String =
+            comment.lines().flat_map(comment_lines).map(|line| format!("{line}\n")).collect();
         for (name, value) in &options {
             let _ = writeln!(text, "{name} = {value}");
         }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use labrys_workloads::sessions;
 
 use super::faults::check_interval;
-use super::{ATTACHED, ConfigError, NETNS, TESTBEDS, TestConfig, WORKLOADS, check, invalid, is_valid_consistency};
+use super::{
+    ATTACHED, ConfigError, NETNS, TESTBEDS, TestConfig, WORKLOADS, check, invalid, is_valid_consistency,
+};
 
 /// Maximum number of nodes: their addresses share one /24.
 const MAX_NODES: usize = 99;
@@ -45,8 +47,7 @@ impl TestConfig {
         let workloads: Vec<&str> = WORKLOADS.iter().map(|entry| entry.name).collect();
         one_of("--workload", &self.workload, &workloads)?;
         check(is_valid_consistency(&self.workload, &self.consistency), "--consistency", || {
-            let kind =
-                if self.workload == sessions::NAME { "session guarantee" } else { "isolation level" };
+            let kind = if self.workload == sessions::NAME { "session guarantee" } else { "isolation level" };
             format!("unknown {kind} `{}`. See docs/transactions.md", self.consistency)
         })?;
         check(self.threads() > 0, "--concurrency", || "at least one client thread is needed".to_owned())?;
@@ -73,9 +74,11 @@ impl TestConfig {
         ] {
             check(duration >= MIN_DURATION, option, || "must be at least 1ms".to_owned())?;
         }
-        check(self.fault_free.is_zero() || self.fault_free_every >= MIN_DURATION, "fault-free-every", || {
-            "must be at least 1ms".to_owned()
-        })?;
+        check(
+            self.fault_free.is_zero() || self.fault_free_every >= MIN_DURATION,
+            "fault-free-every",
+            || "must be at least 1ms".to_owned(),
+        )?;
         if !self.nemesis_interval.is_zero() {
             check_interval("--nemesis-interval", self.nemesis_interval)?;
         }

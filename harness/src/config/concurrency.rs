@@ -45,9 +45,9 @@ impl FromStr for Concurrency {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (digits, per_node) = text.strip_suffix('n').map_or((text, false), |digits| (digits, true));
-        let number: usize = digits.parse().map_err(|_| {
-            format!("`{text}` is not a number of threads (e.g. 10, or 2n for two per node)")
-        })?;
+        let number: usize = digits
+            .parse()
+            .map_err(|_| format!("`{text}` is not a number of threads (e.g. 10, or 2n for two per node)"))?;
         Ok(if per_node { Concurrency::PerNode(number) } else { Concurrency::Threads(number) })
     }
 }

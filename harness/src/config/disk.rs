@@ -39,7 +39,10 @@ impl TestConfig {
         let planned = if self.faults.0.is_empty() { self.fault_kinds()? } else { Vec::new() };
         if let Some(kind) = planned.into_iter().find(|kind| !is_supported(kind)) {
             return check(false, "disk", || {
-                format!("`{}` does not support `{kind}`. Remove `disk`, or use `{PLAIN_POWER_CUT}`", self.disk)
+                format!(
+                    "`{}` does not support `{kind}`. Remove `disk`, or use `{PLAIN_POWER_CUT}`",
+                    self.disk
+                )
             });
         }
         let unsupported = self.faults.0.iter().position(|timed| match &timed.fault {

@@ -16,7 +16,8 @@ const MACHINE_CLOCK_FAULTS: &str =
     "clock, clock-jump or clock-jump-hours; or, with --faults, a `drift-percent` from -10 to 10";
 
 /// The reason why some fault kinds are unsupported on remote machines.
-const AGENT_LIMITATION: &str = "an agent acts only on its own node, and Labrys does not reconfigure the control machine";
+const AGENT_LIMITATION: &str =
+    "an agent acts only on its own node, and Labrys does not reconfigure the control machine";
 
 /// Maximum sync delay. A process cannot be killed while it waits for a sync.
 const MAX_SYNC_DELAY_MS: u64 = 3_000;
@@ -142,7 +143,10 @@ impl TestConfig {
             return Some(format!("the simulator does not support `{kind}`"));
         }
         if self.has_machines() && !kind.is_supported_by_agents() {
-            return Some(format!("`{kind}` does not work with --testbed {}: {AGENT_LIMITATION}", self.testbed));
+            return Some(format!(
+                "`{kind}` does not work with --testbed {}: {AGENT_LIMITATION}",
+                self.testbed
+            ));
         }
         if let Some(reason) = kind.family().and_then(|family| self.why_unsupported_when_attached(family)) {
             return Some(format!("`{kind}`: {reason}"));
@@ -239,7 +243,9 @@ impl TestConfig {
             _ => false,
         });
         check(self.clock_by == ClockBy::Own || !is_too_fast, "--faults", || {
-            format!("`drift-percent` is at most {MAX_LIBFAKETIME_DRIFT_PERCENT} with clock-by = 'libfaketime'")
+            format!(
+                "`drift-percent` is at most {MAX_LIBFAKETIME_DRIFT_PERCENT} with clock-by = 'libfaketime'"
+            )
         })
     }
 
@@ -274,9 +280,11 @@ impl TestConfig {
             check(!self.is_simulated() || !fault.needs_real_nodes(), "--faults", || {
                 format!("the simulator does not support the `disk` fault \"{fault}\"")
             })?;
-            check(!matches!(fault, DiskFault::SlowSyncMs(ms) if *ms > MAX_SYNC_DELAY_MS), "--faults", || {
-                format!("`slow-sync-ms` must be at most {MAX_SYNC_DELAY_MS}")
-            })?;
+            check(
+                !matches!(fault, DiskFault::SlowSyncMs(ms) if *ms > MAX_SYNC_DELAY_MS),
+                "--faults",
+                || format!("`slow-sync-ms` must be at most {MAX_SYNC_DELAY_MS}"),
+            )?;
         }
         Ok(())
     }
@@ -295,9 +303,7 @@ impl TestConfig {
         })?;
         for family in self.faults.families() {
             let reason = self.why_unsupported_when_attached(family);
-            check(reason.is_none(), "--faults", || {
-                format!("`{family}`: {}", reason.unwrap_or_default())
-            })?;
+            check(reason.is_none(), "--faults", || format!("`{family}`: {}", reason.unwrap_or_default()))?;
         }
         let reason = self.faults.0.iter().find_map(|timed| why_unsupported_by_machine_clock(&timed.fault));
         check(!self.hosts.real_clock || reason.is_none(), "--faults", || {

@@ -246,7 +246,10 @@ fn libfaketime_requires_the_local_testbed() {
         ("nemesis = ['resource-descriptors']", "opens a file at each read of the clock"),
         ("nemesis = ['resource-memory']", "opens a file at each read of the clock"),
         (&explicit_fault("kind = 'resource', target = 'one', fault = 'descriptors'"), "opens a file"),
-        (&explicit_fault("kind = 'clock', target = 'one', change = { drift-percent = 1001 }"), "at most 1000"),
+        (
+            &explicit_fault("kind = 'clock', target = 'one', change = { drift-percent = 1001 }"),
+            "at most 1000",
+        ),
     ];
     assert_rejected("clock-by = 'libfaketime'", &cases);
     let names = kinds(&config("clock-by = 'libfaketime'\nnemesis = ['all']"));

@@ -67,7 +67,12 @@ const EXTRA_FAMILIES: [(&str, Family); 3] = [
 
 /// Returns `given` with its unset options randomized from `seed`. `missing` lists the fault families that the testbed
 /// does not support.
-pub fn randomize(given: TestOptions, seed: Seed, description: &Description, missing: &[Family]) -> TestOptions {
+pub fn randomize(
+    given: TestOptions,
+    seed: Seed,
+    description: &Description,
+    missing: &[Family],
+) -> TestOptions {
     let swarm = Swarm { seed: seed.fork("swarm"), turn: seed.0, given: &given, description, missing };
     let drawn = swarm.options();
     given.or(drawn)

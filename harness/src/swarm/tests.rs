@@ -186,7 +186,8 @@ fn an_option_value_can_be_restricted_to_some_testbeds() {
     let description = Description::parse(&text, Path::new("system.toml")).expect("a description");
     let timeouts = |testbed: &str| -> BTreeSet<String> {
         let options = given(&format!("testbed = '{testbed}'"));
-        let drawn = |seed| randomize(options.clone(), Seed(seed), &description, &[]).option.unwrap_or_default();
+        let drawn =
+            |seed| randomize(options.clone(), Seed(seed), &description, &[]).option.unwrap_or_default();
         (0..50).flat_map(drawn).filter(|option| option.starts_with("timeout=")).collect()
     };
     assert_eq!(timeouts("netns"), BTreeSet::from(["timeout=9".to_owned()]));

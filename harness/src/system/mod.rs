@@ -13,7 +13,6 @@ mod agreement;
 mod cluster;
 mod description;
 mod fresh_keys;
-mod settings;
 mod node;
 mod observation;
 mod offset;
@@ -21,6 +20,7 @@ mod processes;
 mod program;
 mod protocol;
 mod secrets;
+mod settings;
 pub mod trial;
 mod variables;
 mod wait;
@@ -40,12 +40,12 @@ pub use cluster::{Cluster, ClusterSignals, Readiness};
 pub use description::{
     Addition, Choice, ClientKind, Condition, Description, Exits, List, SystemOption, Versions,
 };
-pub use settings::{ClusterSettings, NodeClock, AttachedCluster};
 pub use observation::{Observation, observed, recovery};
 pub(crate) use processes::{NodeProcess, Processes};
 pub(crate) use program::not_found;
 pub use program::{find_program, find_programs};
 pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
+pub use settings::{AttachedCluster, ClusterSettings, NodeClock};
 pub use variables::Variables;
 pub use wait::{Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered};
 

@@ -8,7 +8,7 @@ use labrys_nemesis::{ClockMechanism, Commands, DaemonSpec, Host, Libfaketime};
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
 use super::cluster::join_existing;
-use super::{Condition, Description, ClusterSettings, NodeClock, System, Variables};
+use super::{ClusterSettings, Condition, Description, NodeClock, System, Variables};
 
 pub(super) fn data_directory(directory: &Path, settings: &ClusterSettings) -> PathBuf {
     if settings.disk_faults { disks::mount_point(directory).join("data") } else { directory.join("data") }

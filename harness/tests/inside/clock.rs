@@ -33,7 +33,9 @@ impl Fixture {
         for node in 0..3 {
             let (file, right) = match self.db.daemon_spec(node).clock.ok_or("no clock")? {
                 ClockMechanism::File(file) => (file, "\"rate_permille\":1000,\"jumps_ms\":{}"),
-                ClockMechanism::Libfaketime(libfaketime) => (libfaketime.file, "\"rate_permille\":1000,\"jumps\":{}"),
+                ClockMechanism::Libfaketime(libfaketime) => {
+                    (libfaketime.file, "\"rate_permille\":1000,\"jumps\":{}")
+                }
             };
             if file.exists() {
                 contains(&std::fs::read_to_string(&file)?, right)?;

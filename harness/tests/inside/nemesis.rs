@@ -12,8 +12,8 @@ use std::time::Duration;
 use labrys_harness::system::{Cluster, NodeClock, Observation, set_up_and_start, wait_until_recovered};
 use labrys_nemesis::{
     CommandLine, DaemonSpec, DiskKind, Effect, Fault, FaultReport, Host, NemesisClient, NodeCommand, Nodes,
-    Timeouts, Programs, ServeConfig, find_libfaketime, heal, hold_packets, limit_cpu, ignore_terminal_signals,
-    read_journal, serve,
+    Programs, ServeConfig, Timeouts, find_libfaketime, heal, hold_packets, ignore_terminal_signals,
+    limit_cpu, read_journal, serve,
 };
 use labrys_testbed::disks::Disks;
 use labrys_testbed::supervisor::TestNamespaces;

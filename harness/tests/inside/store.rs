@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrys_harness::system::{
-    Cluster, ClusterSettings, NodeClock, Observation, System, find_program, set_up_and_start, wait_until_ready,
-    wait_until_recovered,
+    Cluster, ClusterSettings, NodeClock, Observation, System, find_program, set_up_and_start,
+    wait_until_ready, wait_until_recovered,
 };
 use labrys_nemesis::DiskKind;
 use labrys_seed::Seed;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use labrys_harness::faults::{PlannedFaults, Signals};
 use labrys_harness::system::ClusterSignals;
-use labrys_nemesis::{Fault, TriggerEvent, Schedule, Scheduled, Target, Trigger};
+use labrys_nemesis::{Fault, Schedule, Scheduled, Target, Trigger, TriggerEvent};
 use labrys_seed::Seed;
 use labrys_testbed::OBSERVER_ADDRESS;
 use labrys_workloads::generator::{BoxGenerator, Generator as _, Peek, Threads};

@@ -6,7 +6,7 @@ use labrys_history::Event;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Response, Call, Fate, EventWriter, SimulatedObject};
+use crate::call::{Call, EventWriter, Fate, Response, SimulatedObject};
 use crate::recipe::Recipe;
 
 /// Maximum think time between a completion and the client's next invocation.
@@ -107,7 +107,12 @@ impl Clients {
                 self.schedule(effect_ns, 0, client, Action::Effect(call));
             }
             Fate::CrashesBeforeEffect => {
-                self.schedule(effect_ns + MAX_ONE_WAY_NS, LATE_FACTOR * MAX_ONE_WAY_NS, client, Action::LateEffect(call));
+                self.schedule(
+                    effect_ns + MAX_ONE_WAY_NS,
+                    LATE_FACTOR * MAX_ONE_WAY_NS,
+                    client,
+                    Action::LateEffect(call),
+                );
             }
             Fate::CrashesWithoutEffect => {}
         }

@@ -24,7 +24,7 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Response, Call, Fate, Function, SimulatedObject, text_of};
+use crate::call::{Call, Fate, Function, Response, SimulatedObject, text_of};
 use crate::recipe::{Object, Recipe};
 
 /// The key of the violation.
@@ -175,7 +175,9 @@ impl Plain {
                 self.stage = ViolationStage::Ready(Some(Value::Int(self.added - 1)));
             }
             (ViolationStage::From(_), Object::Log) => self.stage = ViolationStage::Ready(None),
-            (ViolationStage::Withheld { .. }, Object::QueueOfFew(_)) if self.open_on_withheld == 0 && !is_queued => {
+            (ViolationStage::Withheld { .. }, Object::QueueOfFew(_))
+                if self.open_on_withheld == 0 && !is_queued =>
+            {
                 self.stage = ViolationStage::Ready(Some(Value::Int(WITHHELD)));
             }
             _ => {}
@@ -207,7 +209,8 @@ impl Plain {
     fn after_change(&mut self, call: &Call) {
         match &self.stage {
             &ViolationStage::From(from) if self.invoked >= from && self.last_change == call.number => {
-                self.stage = ViolationStage::Overwriting { seen: self.states[KEY].seen(), after: self.invoked };
+                self.stage =
+                    ViolationStage::Overwriting { seen: self.states[KEY].seen(), after: self.invoked };
             }
             ViolationStage::Overwriting { seen, after } if call.number > *after => {
                 self.stage = ViolationStage::Ready(Some(seen.clone()));
@@ -234,7 +237,12 @@ impl SimulatedObject for Plain {
         let fate = if is_observation { Fate::Completes } else { Fate::random(self.crashed_per_mille, rng) };
         let is_withheld = fate != Fate::Completes
             || key == KEY
-                && matches!(self.stage, ViolationStage::Withheld { .. } | ViolationStage::Ready(_) | ViolationStage::Observing { .. });
+                && matches!(
+                    self.stage,
+                    ViolationStage::Withheld { .. }
+                        | ViolationStage::Ready(_)
+                        | ViolationStage::Observing { .. }
+                );
         let mut call = Call { function: Function::Read, key, fate, number };
         if let (ViolationStage::Withheld { added_by: None }, Object::Set(_), 0) =
             (&self.stage, self.object, self.open_on_withheld)
@@ -304,7 +312,8 @@ impl SimulatedObject for Plain {
         if matches!(self.stage, ViolationStage::Observing { by, .. } if by == call.number) {
             self.stage = ViolationStage::Done;
         }
-        if matches!(self.stage, ViolationStage::Withheld { added_by: Some(number) } if number == call.number) {
+        if matches!(self.stage, ViolationStage::Withheld { added_by: Some(number) } if number == call.number)
+        {
             self.stage = ViolationStage::Ready(None);
         }
         if call.fate != Fate::Completes || call.key != KEY {

@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Response, Call, Fate, Function, SimulatedObject};
+use crate::call::{Call, Fate, Function, Response, SimulatedObject};
 use crate::recipe::Recipe;
 
 /// A queued element. Times are logical: see `Queue::now`.
@@ -155,6 +155,9 @@ impl SimulatedObject for Queue {
     }
 
     fn has_violation(&self) -> bool {
-        matches!(self.stage, ViolationStage::Releasing { .. } | ViolationStage::Released { .. } | ViolationStage::Done)
+        matches!(
+            self.stage,
+            ViolationStage::Releasing { .. } | ViolationStage::Released { .. } | ViolationStage::Done
+        )
     }
 }

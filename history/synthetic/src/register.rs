@@ -18,7 +18,7 @@
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Response, Call, Fate, Function, SimulatedObject};
+use crate::call::{Call, Fate, Function, Response, SimulatedObject};
 use crate::recipe::{Recipe, Values};
 
 /// w, if values repeat.

@@ -20,7 +20,7 @@ use labrys_history::Value;
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-use crate::call::{Response, Call, Fate, Function, STEPS, SimulatedObject, Step};
+use crate::call::{Call, Fate, Function, Response, STEPS, SimulatedObject, Step};
 use crate::recipe::{Object, Recipe};
 
 /// The key of the violation.

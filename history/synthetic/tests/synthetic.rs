@@ -55,7 +55,9 @@ fn plain_recipes() -> Vec<Recipe> {
 fn violated() -> Vec<Recipe> {
     let long_enough =
         recipes().into_iter().filter(|recipe| recipe.operations >= 600 && recipe.crashed_per_mille < 1_000);
-    long_enough.flat_map(|recipe| [50, 90].map(|at| Recipe { violation_at_percent: Some(at), ..recipe })).collect()
+    long_enough
+        .flat_map(|recipe| [50, 90].map(|at| Recipe { violation_at_percent: Some(at), ..recipe }))
+        .collect()
 }
 
 fn history(recipe: Recipe, seed: u64) -> History {
@@ -90,7 +92,8 @@ fn histories_match_their_golden_hashes() {
         let plain = recipe(object, 2_000, 10);
         Recipe { keys, crashed_per_mille: 50, violation_at_percent: Some(50), ..plain }
     };
-    let hashes = [violating(UNIQUE, 1), violating(FIVE, 1), violating(FIVE, 7), violating(Object::Queue, 1)].map(hash);
+    let hashes =
+        [violating(UNIQUE, 1), violating(FIVE, 1), violating(FIVE, 7), violating(Object::Queue, 1)].map(hash);
     assert_eq!(hashes, RECORDED);
 }
 

@@ -28,9 +28,11 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("application-snapshot", "nodes take a snapshot (real nodes only)", |rng, aim| {
         application(NodeCommandName::Snapshot, rng, aim)
     }),
-    KindSpec::new("application-compact", "nodes compact their old revisions (real nodes only)", |rng, aim| {
-        application(NodeCommandName::Compact, rng, aim)
-    }),
+    KindSpec::new(
+        "application-compact",
+        "nodes compact their old revisions (real nodes only)",
+        |rng, aim| application(NodeCommandName::Compact, rng, aim),
+    ),
     KindSpec::new(
         "application-defrag",
         "nodes take a snapshot and drop the log before it (real nodes only)",

@@ -131,14 +131,10 @@ pub(super) const KINDS: &[KindSpec] = &[
         let corrupt_permille = rng.random_range(10..=300);
         network(LinkFault { corrupt_permille, ..LinkFault::default() }, rng, aim)
     }),
-    KindSpec::new(
-        "network-reset",
-        "0.2 to 5 % of packets cause a connection reset",
-        |rng, aim| {
-            let reset_permille = rng.random_range(2..=50);
-            network(LinkFault { reset_permille, ..LinkFault::default() }, rng, aim)
-        },
-    ),
+    KindSpec::new("network-reset", "0.2 to 5 % of packets cause a connection reset", |rng, aim| {
+        let reset_permille = rng.random_range(2..=50);
+        network(LinkFault { reset_permille, ..LinkFault::default() }, rng, aim)
+    }),
     KindSpec::new("network-bandwidth", "64 to 2,048 kbit/s to each node", |rng, aim| {
         let bandwidth_kbit = rng.random_range(64..=2_048);
         network(LinkFault { bandwidth_kbit, ..LinkFault::default() }, rng, aim)

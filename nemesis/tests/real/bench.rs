@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use labrys_nemesis::{
-    ClockMechanism, DaemonSpec, Effect, FaultReport, Host, NemesisClient, Timeouts, ProcessIdentity,
-    ProcessState, Programs, ServeConfig, Signal, heal, read_journal, serve,
+    ClockMechanism, DaemonSpec, Effect, FaultReport, Host, NemesisClient, ProcessIdentity, ProcessState,
+    Programs, ServeConfig, Signal, Timeouts, heal, read_journal, serve,
 };
 
 use crate::local_host::{LocalHost, idle_daemon};

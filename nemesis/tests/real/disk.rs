@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use labrys_nemesis::{
-    ClientError, DaemonSpec, DiskFault, DiskKind, Effect, Fault, FaultReport, Host, Lost, Nodes, Timeouts,
-    PowerLoss, ProcessState, RestartData, Signal, start_disk, stop_disk,
+    ClientError, DaemonSpec, DiskFault, DiskKind, Effect, Fault, FaultReport, Host, Lost, Nodes, PowerLoss,
+    ProcessState, RestartData, Signal, Timeouts, start_disk, stop_disk,
 };
 
 use crate::bench::{Bench, Nemesis, effects, processes_with};

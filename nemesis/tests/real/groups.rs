@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tempfile::TempDir;
 
 use labrys_nemesis::{
-    DaemonSpec, Effect, Engine, Fault, FaultReport, Host, HostError, Journal, LimitMechanism, Nodes,
-    Timeouts, MemoryLimitRecord, ProcessIdentity, ProcessState, ResourceFault, Signal, may_have_run_out_of_memory,
-    memory_limits_file,
+    DaemonSpec, Effect, Engine, Fault, FaultReport, Host, HostError, Journal, LimitMechanism,
+    MemoryLimitRecord, Nodes, ProcessIdentity, ProcessState, ResourceFault, Signal, Timeouts,
+    may_have_run_out_of_memory, memory_limits_file,
 };
 
 use crate::bench::effects;
@@ -202,7 +202,8 @@ fn no_cgroup_is_created_if_the_parent_lacks_the_memory_controller() {
 /// Returns whether the memory log excuses an exit of the daemon at this time.
 fn is_excused(host: &GroupHost, ended_unix_ms: u64) -> bool {
     let text = std::fs::read_to_string(memory_limits_file(host.directory.path())).unwrap();
-    let lines: Vec<MemoryLimitRecord> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines: Vec<MemoryLimitRecord> =
+        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     may_have_run_out_of_memory(&lines, host, DAEMON, Some(ended_unix_ms))
 }
 

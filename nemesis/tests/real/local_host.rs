@@ -71,7 +71,9 @@ impl Host for LocalHost {
     fn start_daemon(&self, spec: &DaemonSpec) -> Result<ProcessIdentity, HostError> {
         std::fs::create_dir_all(&spec.directory).unwrap();
         if let Some(ClockMechanism::Libfaketime(libfaketime)) = &spec.clock {
-            libfaketime.prepare(&spec.program).map_err(|error| self.command_error("start", error.to_string()))?;
+            libfaketime
+                .prepare(&spec.program)
+                .map_err(|error| self.command_error("start", error.to_string()))?;
         }
         let log = OpenOptions::new().create(true).append(true).open(&spec.log_file).unwrap();
         let mut command = Command::new(&spec.program);

@@ -124,7 +124,9 @@ fn exploration_is_deterministic_and_reports_hitting_the_state_limit() {
 
 #[test]
 fn invalid_bounds_are_refused() {
-    for (nodes, highest_term, why) in [(4, 2, "4 nodes cannot"), (3, 8, "8 is out of range for the highest term")] {
+    for (nodes, highest_term, why) in
+        [(4, 2, "4 nodes cannot"), (3, 8, "8 is out of range for the highest term")]
+    {
         let refused = explore(&bounds(nodes, highest_term, 0), Defects::NONE).expect_err(why);
         assert!(refused.to_string().starts_with(why), "{refused}");
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use labrys_nemesis::machine_clock::restore;
 use labrys_nemesis::{
-    Engine, Family, Host, Journal, JournalError, Timeouts, ProcessIdentity, ProcessState, RunTag, Signal,
+    Engine, Family, Host, Journal, JournalError, ProcessIdentity, ProcessState, RunTag, Signal, Timeouts,
 };
 
 use super::protocol::{AgentSetup, CleanupReport, FromAgent, MAXIMUM_LINE_BYTES, ToAgent, line, read_line};

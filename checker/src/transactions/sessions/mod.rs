@@ -118,8 +118,7 @@ fn sequential_violation(
     let constraints = seen::constraints(accesses, seen::Kept::ALL, meter)?;
     let exists =
         sequence::exists(accesses, &constraints, &calls.ends(), false, sequence::Effort::Complete, meter)?;
-    let what =
-        "no total order that respects process order explains the reads";
+    let what = "no total order that respects process order explains the reads";
     Ok((!exists).then(|| Evidence::Broken { what: what.to_owned(), events: Vec::new() }))
 }
 

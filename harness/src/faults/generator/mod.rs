@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use labrys_history::{Event, EventKind, Process, Value};
-use labrys_nemesis::{Condition, TriggerEvent, Schedule, Scheduled, Trigger};
+use labrys_nemesis::{Condition, Schedule, Scheduled, Trigger, TriggerEvent};
 use labrys_testbed::process::lock;
 use labrys_workloads::Op;
 use labrys_workloads::generator::{
@@ -137,7 +137,8 @@ impl PlannedFaults {
             Some(ArmedFault { fault: fault.clone(), trigger, since: None })
         };
         let waiting: Vec<ArmedFault> = schedule.faults.iter().filter_map(waits).collect();
-        let skipped_faults = waiting.iter().map(|waiting| (waiting.fault.id, waiting.fault.clone())).collect();
+        let skipped_faults =
+            waiting.iter().map(|waiting| (waiting.fault.id, waiting.fault.clone())).collect();
         PlannedFaults {
             steps: steps.into_iter().map(operation).collect(),
             all: schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect(),

@@ -106,7 +106,8 @@ fn with_outage(
 ) -> (Vec<(u64, String, i64)>, usize) {
     let budget = budget_of(options);
     let planned = PlannedFaults::new(&Schedule { faults }, 30_000, Arc::new(ClusterSignals::default));
-    let (skipped_faults, leader) = (planned.skipped_faults(), Arc::new(Mutex::new(LeaderState { seen: None, newest: 0 })));
+    let (skipped_faults, leader) =
+        (planned.skipped_faults(), Arc::new(Mutex::new(LeaderState { seen: None, newest: 0 })));
     let kind = |second| if lost_s.contains(&second) { EventKind::Info } else { EventKind::Ok };
     let changes: Vec<_> =
         (0..30).map(|second| (second * 1_000 + 500, Change::Completed(kind(second)))).collect();
@@ -261,7 +262,10 @@ fn a_triggered_fault_starts_at_the_next_poll() {
         (111, Completed(EventKind::Info)),
     ];
     assert_eq!(steps(failed, &ends), applied_and_undone(120, 220));
-    assert_eq!(steps(Trigger::After(TriggerEvent::OperationsCompleted(2)), &ends), applied_and_undone(50, 150));
+    assert_eq!(
+        steps(Trigger::After(TriggerEvent::OperationsCompleted(2)), &ends),
+        applied_and_undone(50, 150)
+    );
     assert_eq!(steps(Trigger::After(TriggerEvent::FaultUndone(1)), &[]), applied_and_undone(80, 180));
     assert_eq!(steps(Trigger::After(TriggerEvent::FaultApplied(1)), &[]), applied_and_undone(60, 160));
 }

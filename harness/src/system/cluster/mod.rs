@@ -19,7 +19,7 @@ use labrys_workloads::ClientFactory;
 use super::fresh_keys::FreshKeys;
 use super::node::{all_options, daemon_spec, data_directory, extra_arguments, variables_of};
 use super::watcher::Watcher;
-use super::{Endpoints, ClusterSettings, NodeProcess, Observation, Processes, System, Variables};
+use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, System, Variables};
 use clients::clients_of;
 use commands::{CommandLine, run_all};
 
@@ -47,7 +47,11 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates a cluster on `hosts`, each given with its node's directory. Starts nothing.
-    pub fn new(system: &System, hosts: Vec<(Arc<dyn Host>, PathBuf)>, settings: &ClusterSettings) -> Result<Cluster> {
+    pub fn new(
+        system: &System,
+        hosts: Vec<(Arc<dyn Host>, PathBuf)>,
+        settings: &ClusterSettings,
+    ) -> Result<Cluster> {
         let description = &system.description;
         let refused = |detail: String| anyhow!("{}: {detail}", system.name);
         let options = all_options(description, &settings.options).map_err(refused)?;

@@ -79,9 +79,11 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("membership-demote", "voters are demoted to learners (not over ssh)", |rng, aim| {
         membership(MembershipChange::Demote, rng, aim)
     }),
-    KindSpec::new("membership-replace", "members are replaced in one joint change (not over ssh)", |rng, aim| {
-        membership(MembershipChange::Replace, rng, aim)
-    }),
+    KindSpec::new(
+        "membership-replace",
+        "members are replaced in one joint change (not over ssh)",
+        |rng, aim| membership(MembershipChange::Replace, rng, aim),
+    ),
     KindSpec::new("membership-transfer", "another node becomes the leader (not over ssh)", |rng, aim| {
         membership(MembershipChange::Transfer, rng, aim)
     }),

@@ -84,7 +84,8 @@ pub(super) fn note_end(node: &Node<'_>, limit: &Limit, is_alive: bool, was_refus
 
 pub(super) fn note(node: &Node<'_>, limit: &Limit, until_unix_ms: Option<u64>) -> StepResult {
     let counted_by = Some(limit.clone()).filter(|limit| limit.by != LimitMechanism::Rlimit);
-    let line = serde_json::to_string(&MemoryLimitRecord { process: limit.process, counted_by, until_unix_ms })?;
+    let line =
+        serde_json::to_string(&MemoryLimitRecord { process: limit.process, counted_by, until_unix_ms })?;
     let file = memory_limits_file(&node.daemon()?.directory).to_string_lossy().into_owned();
     node.host.run("sh", &["-c", "printf '%s\\n' \"$2\" >> \"$1\"", "sh", &file, &line])?;
     Ok(())

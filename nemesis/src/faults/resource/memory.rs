@@ -12,7 +12,7 @@
 //! When faults overlap, the lowest limit applies until the last of them ends.
 
 use super::rlimit::Resource;
-use super::{ResourceFault, cat, cgroup, fault_of, others_with, plan, planned, limit_log};
+use super::{ResourceFault, cat, cgroup, fault_of, limit_log, others_with, plan, planned};
 use crate::evidence::{Effect, Limit, LimitMechanism};
 use crate::faults::injector::{Injector, Node, StepError, StepResult};
 use crate::files::exists;

@@ -5,8 +5,8 @@
 
 mod cgroup;
 mod cpu;
-mod memory;
 mod limit_log;
+mod memory;
 mod rlimit;
 
 use std::fmt;
@@ -87,7 +87,9 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "resource-memory",
         "processes of a minority may use 1 to 16 MiB more memory, and may be killed for it (real nodes only)",
-        |rng, aim| resource(aim.or_minority(), ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384))),
+        |rng, aim| {
+            resource(aim.or_minority(), ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384)))
+        },
     ),
 ];
 

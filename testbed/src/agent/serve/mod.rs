@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use labrys_nemesis::{
-    Engine, Failure, FaultReport, Host, Journal, Outcome, Timeouts, ProcessIdentity, ProcessState, Programs,
-    Request,
+    Engine, Failure, FaultReport, Host, Journal, Outcome, ProcessIdentity, ProcessState, Programs, Request,
+    Timeouts,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use labrys_harness::system::{Cluster as Nodes, ClusterSettings, NodeStatus, System as Described, find_program};
+use labrys_harness::system::{
+    Cluster as Nodes, ClusterSettings, NodeStatus, System as Described, find_program,
+};
 use labrys_nemesis::Host;
 use labrys_seed::Seed;
 use labrys_testbed::NetnsTestbed;
