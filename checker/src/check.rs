@@ -58,6 +58,9 @@ pub enum CheckError {
     /// There is no such model, or not with that initial value.
     #[error(transparent)]
     ModelChoice(#[from] ModelChoiceError),
+    /// A model or checker that is an external program failed. The message may have several lines.
+    #[error("{0}")]
+    Program(String),
     /// An event of the observer or the nemesis is not as the conventions say.
     #[error("event {event}: {f} of {process} wants {expected}, but has {found}")]
     Convention {

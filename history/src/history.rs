@@ -143,6 +143,18 @@ impl<'h> Operation<'h> {
         self.completion?.extra().iter().find(|(field, _)| &**field == name).map(|(_, value)| value)
     }
 
+    /// Returns the further fields of the invocation, e.g. the condition of a write.
+    #[must_use]
+    pub fn fields(&self) -> &'h [(Text, Value)] {
+        self.invocation.extra()
+    }
+
+    /// Returns the further fields of the completion, e.g. the version that a write created.
+    #[must_use]
+    pub fn result_fields(&self) -> &'h [(Text, Value)] {
+        self.completion.map_or(&[], Event::extra)
+    }
+
     /// When it was invoked, in nanoseconds since the start.
     #[must_use]
     pub fn invoke_time_ns(&self) -> u64 {

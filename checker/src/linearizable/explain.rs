@@ -54,11 +54,11 @@ pub(crate) fn explain(
     let wanted = wanted.unwrap_or_else(|_| "its result".to_owned());
     evidence.headline = format!("#{} ({wanted}) cannot be linearized", ending.operation);
     let mut reason = format!("#{} ({wanted}) cannot be linearized", ending.operation);
-    if let Some(order) = order {
+    if let Some(order) = &order {
         let explainer = Explainer { model, intervals, ending, wanted: &wanted };
         let part = ExplanationPart::LongestLinearization;
         let explained = guarded(part, &mut evidence.cut_short, || {
-            explainer.explain_order(&order, meter).map_err(|why| why.to_string())
+            explainer.explain_order(order, meter).map_err(|why| why.to_string())
         });
         if let Some(Explained { steps, omitted, state, candidates, own, states }) = explained {
             let which = if order.is_longest { "the longest" } else { "a" };
@@ -74,7 +74,7 @@ pub(crate) fn explain(
         }
     }
     let found = guarded(ExplanationPart::MinimalHistory, &mut evidence.cut_short, || {
-        minimal::minimal(model, intervals, meter, &ending)
+        minimal::minimal(model, intervals, meter, &ending, order.as_ref())
     });
     evidence.minimal = found;
     (evidence, reason)

@@ -13,12 +13,14 @@
 use std::cell::Cell;
 
 use labrys_history::Value;
+use rustc_hash::FxHashMap;
 
 use super::erased::{Call, Erased};
 use super::explain::Ending;
 use super::is_non_linearizable;
 use crate::budget::{Account, Exhausted, Meter};
 use crate::class::Role;
+use crate::failure::Order;
 use crate::interval::Interval;
 use crate::model::Model;
 use crate::polynomial::{self, Answer};
@@ -39,6 +41,8 @@ const DECIDED_OPERATIONS: (usize, usize) = (100_000, 50);
 /// An operation weighs one more for each multiple of this many bytes or elements that it observed.
 const OBSERVED_PER_OPERATION: usize = 8;
 const STEPS: u64 = 50_000;
+/// Number of states in which [`apparently_pure`] tries each call.
+const SAMPLED_STATES: usize = 16;
 
 /// Returns a minimal counterexample within the prefix that ends at `ending`, or the reason why there is none.
 pub(crate) fn minimal(
@@ -46,6 +50,7 @@ pub(crate) fn minimal(
     intervals: &[Interval<Call>],
     meter: &Meter<'_>,
     ending: &Ending,
+    order: Option<&Order>,
 ) -> Result<MinimalHistory, String> {
     meter.check_time().map_err(|why| why.to_string())?;
     let mut account = Account::open(meter);
@@ -53,7 +58,10 @@ pub(crate) fn minimal(
     let prefix = with_fewer_pure(model, prefix, ending.operation, meter);
     let blocked = prefix.iter().position(|interval| interval.operation == ending.operation);
     let blocked = blocked.expect("the prefix has the operation that ends it");
-    let removal = Removal::of(&model, &prefix);
+    let mut removal = Removal::of(&model, &prefix);
+    if let Some(order) = order.filter(|_| model.class().is_none() && !removal.removable.contains(&true)) {
+        removal.removable = apparently_pure(model, intervals, order, &prefix, meter)?;
+    }
     let stay = removal.removable.iter().filter(|&&is_removable| !is_removable).count();
     if stay > MINIMAL_LIMIT {
         return Err(format!("{stay} of {} operations cannot be removed", prefix.len()));
@@ -79,6 +87,43 @@ pub(crate) fn minimal(
     }
     let operations = kept.iter().map(|&position| operation(model, &prefix[position as usize]));
     Ok(MinimalHistory { operations: operations.collect(), is_minimal: reduction.is_exact.get() })
+}
+
+/// Returns for each operation of `prefix` whether it seems never to change the state, for a model that does not say so itself.
+///
+/// An operation qualifies if it changes neither the state in which `order` applies it, nor any of the last few states of `order`. The
+/// second test excludes a write of the value that is already there. A wrong guess cannot affect the verdict, and the counterexample
+/// is still checked with the real model; but its violation might then not be the one of the whole history.
+fn apparently_pure(
+    model: Erased<'_>,
+    intervals: &[Interval<Call>],
+    order: &Order,
+    prefix: &[Interval<Call>],
+    meter: &Meter<'_>,
+) -> Result<Vec<bool>, String> {
+    let mut is_pure: FxHashMap<Call, bool> = FxHashMap::default();
+    let mut states = vec![model.init()];
+    for &position in &order.positions {
+        meter.check_time().map_err(|why| why.to_string())?;
+        let (call, state) = (intervals[position as usize].call, &states[states.len() - 1]);
+        if let Some(next) = model.step(state, &call).filter(|next| next != state) {
+            is_pure.insert(call, false);
+            states.push(next);
+        }
+        if states.len() > MINIMAL_LIMIT {
+            return Err(format!("more than {MINIMAL_LIMIT} of {} operations cannot be left out", prefix.len()));
+        }
+    }
+    let samples = &states[states.len().saturating_sub(SAMPLED_STATES)..];
+    let keeps_samples = |call: &Call| {
+        let keeps = |state| model.step(state, call).is_none_or(|next| next == *state);
+        samples.iter().chain(&states[..1]).all(keeps)
+    };
+    let test = |interval: &Interval<Call>| {
+        meter.check_time().map_err(|why| why.to_string())?;
+        Ok(*is_pure.entry(interval.call).or_insert_with_key(keeps_samples))
+    };
+    prefix.iter().map(test).collect()
 }
 
 fn operation(model: Erased<'_>, interval: &Interval<Call>) -> MinimalOperation {

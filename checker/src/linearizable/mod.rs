@@ -114,6 +114,18 @@ impl Linearizable {
     }
 }
 
+/// Like [`Linearizable::check_operations`], for a model that is borrowed.
+///
+/// # Errors
+/// Fails if the model cannot interpret an operation.
+pub fn check_with(
+    model: &impl Model,
+    operations: &[Operation],
+    context: &Context<'_>,
+) -> Result<CheckVerdict, ModelError> {
+    verdict_of(model, || operations.to_vec(), context)
+}
+
 /// `operations` is a closure so that the list can be freed during the search and rebuilt for the explanation.
 fn verdict_of<'h>(
     model: &dyn AnyModel,

@@ -10,12 +10,14 @@ mod list;
 mod locks;
 mod log;
 mod map;
+mod ordered_map;
 mod register;
 mod session_register;
 mod set;
 mod shape;
 #[cfg(test)]
 mod testing;
+mod versioned_register;
 
 use labrys_history::{Operation, Value};
 use thiserror::Error;
@@ -32,6 +34,8 @@ use locks::Lock;
 pub use log::Log;
 pub use map::Map;
 pub(crate) use map::MapStep;
+pub use ordered_map::OrderedMap;
+pub use versioned_register::VersionedRegister;
 pub use register::{PRECONDITION_FAILED, Register, RegisterCall};
 pub use session_register::SessionRegister;
 pub use set::Set;
@@ -129,6 +133,12 @@ pub static MODELS: &[ModelEntry] = &[
         make: |initial| Lock::mutex(&initial).map(Linearizable::new),
     },
     ModelEntry {
+        name: OrderedMap::NAME,
+        description: "sorted keys: get, list and delete with `prefix` or `range_end`, put, batch; --initial MAP ({})",
+        yields_to: &["kv", "cas-register", "register"],
+        make: |initial| OrderedMap::with_initial(&initial).map(Linearizable::new),
+    },
+    ModelEntry {
         name: "priority-queue",
         description: "least value out first: insert, remove-min; --initial VALUES ([])",
         yields_to: &["queue"],
@@ -175,6 +185,12 @@ pub static MODELS: &[ModelEntry] = &[
         description: "last in, first out: push, pop; --initial VALUES ([])",
         yields_to: &["queue"],
         make: |initial| Stack::with_initial(&initial).map(Linearizable::new),
+    },
+    ModelEntry {
+        name: VersionedRegister::NAME,
+        description: "get, put, cas, delete with conditions on `version`, `etag` or `revision`; --initial VALUE (nil)",
+        yields_to: &["kv", "cas-register", "register"],
+        make: |initial| Ok(Linearizable::new(VersionedRegister::new(&initial))),
     },
 ];
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use labrys_history::{Completion, Operation, Process, Value};
+use labrys_history::{Completion, Operation, Process, Text, Value};
 
 use super::ModelChoiceError;
 use crate::model::{Meaning, ModelError};
@@ -35,6 +35,43 @@ pub(crate) fn wrong_argument(model: &str, operation: &Operation, expected: &str)
 pub(crate) fn wrong_result(model: &str, operation: &Operation, expected: &str, found: &Value) -> ModelError {
     let event = operation.completion().index().unwrap_or(operation.invoke_index());
     wrong(model, operation, event, &format!("as its result {expected}"), found)
+}
+
+/// Returns the error for a further field of the wrong shape.
+pub(crate) fn wrong_field(model: &str, operation: &Operation, expected: &str, found: &Value) -> ModelError {
+    wrong(model, operation, operation.invoke_index(), expected, found)
+}
+
+/// Returns whether a field that a file calls `written` is the field `name`. Case does not matter, nor do `-` and `_`.
+pub(crate) fn is_field(written: &str, name: &str) -> bool {
+    let is_letter = |byte: &u8| !matches!(byte, b'-' | b'_');
+    written.bytes().filter(is_letter).map(|byte| byte.to_ascii_lowercase()).eq(name.bytes().filter(is_letter))
+}
+
+/// Returns the field `name` of `fields`. Nil and the empty string count as missing: Go programs and CSV files write them for that.
+pub(crate) fn field_in<'h>(fields: &'h [(Text, Value)], name: &str) -> Option<&'h Value> {
+    let (_, value) = fields.iter().find(|(written, _)| is_field(written, name))?;
+    (!value.is_nil() && value.as_text() != Some("")).then_some(value)
+}
+
+/// Returns the further field `name` of the invocation, or else of the completion.
+pub(crate) fn field<'h>(operation: &Operation<'h>, name: &str) -> Option<&'h Value> {
+    field_in(operation.fields(), name).or_else(|| field_in(operation.result_fields(), name))
+}
+
+/// Returns a boolean field, which is false if it is missing.
+pub(crate) fn flag(model: &str, operation: &Operation, name: &str) -> Result<bool, ModelError> {
+    let Some(value) = field(operation, name) else { return Ok(false) };
+    as_yes_or_no(value).ok_or_else(|| wrong_field(model, operation, &format!("true or false as `{name}`"), value))
+}
+
+/// Reads a boolean, 0 or 1.
+pub(crate) fn as_yes_or_no(value: &Value) -> Option<bool> {
+    match *value {
+        Value::Bool(yes) => Some(yes),
+        Value::Int(number @ (0 | 1)) => Some(number == 1),
+        _ => None,
+    }
 }
 
 fn wrong(model: &str, operation: &Operation, event: u64, expected: &str, found: &Value) -> ModelError {

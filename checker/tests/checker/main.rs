@@ -2,6 +2,7 @@
 
 mod agreement;
 mod budgets;
+mod conditional;
 mod examples;
 mod explanation;
 mod leases;

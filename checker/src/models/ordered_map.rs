@@ -1,0 +1,283 @@
+//! The model `ordered-kv`: a key-value store with sorted keys, range and prefix operations, and atomic batches.
+//!
+//! | operation | result |
+//! | --- | --- |
+//! | `get` (or `read`) of a key | its value, or nil; or `fail` with the error `not-found` |
+//! | `get` of a range | `[[key value] …]` in order of key, or a map |
+//! | `list` of a range | the keys, in order |
+//! | `put` (or `write`) | |
+//! | `delete` of a key or range | optionally, the number of keys deleted, or whether there were any |
+//! | `batch [[f key value] …]`, where `f` is `put`, `delete` or `get` | the same steps, with the values that were read |
+//!
+//! The further field `prefix: true` makes the key a prefix, which is the default for `list`. `range_end` makes it the start of a range that
+//! excludes that end. `limit` keeps only the first keys of a read; 0 means no limit. The initial value is a map, or nil.
+
+use labrys_history::{Completion, Operation, Value};
+
+use super::ModelChoiceError;
+use super::shape::{self, field, in_one_form};
+use crate::model::{Meaning, Model, ModelError};
+use crate::persistent::Entries;
+
+type Store = Entries<Value, Value>;
+
+/// The model `ordered-kv`.
+#[derive(Clone, Debug)]
+pub struct OrderedMap {
+    initial: Store,
+    /// Whether every operation of the history is known to be on one key.
+    is_partitioned: bool,
+}
+
+/// The keys that a step is on.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Keys {
+    /// This key.
+    One(Value),
+    /// All strings with this prefix.
+    Prefix(String),
+    /// From the first key up to, but excluding, the second.
+    Range(Value, Value),
+}
+
+/// A step of a call, with its result.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum OrderedStep {
+    /// A read of at most so many keys, with the keys found and, unless it only lists them, their values.
+    Read(Keys, usize, Vec<(Value, Option<Value>)>),
+    /// A write of a key and a value.
+    Put(Value, Value),
+    /// A delete, with the least and the greatest number of keys that it may have found.
+    Delete(Keys, usize, usize),
+}
+
+impl Keys {
+    /// Returns the entries of `store` with these keys, in order. O(size of the store), except for a single key.
+    fn entries<'s>(&'s self, store: &'s Store) -> Box<dyn Iterator<Item = (&'s Value, &'s Value)> + 's> {
+        match self {
+            Keys::One(key) => Box::new(store.get(key).map(|value| (key, value)).into_iter()),
+            Keys::Prefix(prefix) => Box::new(store.iter().filter(move |(key, _)| {
+                prefix.is_empty() || key.as_text().is_some_and(|key| key.starts_with(prefix))
+            })),
+            Keys::Range(start, end) => Box::new(store.iter().filter(move |(key, _)| (start..end).contains(key))),
+        }
+    }
+
+    fn of(operation: &Operation) -> Result<Keys, ModelError> {
+        let is_list = operation.f() == "list";
+        let key = operation.key().cloned();
+        let wrong = |expected| shape::wrong_field(OrderedMap::NAME, operation, expected, key.as_ref().unwrap_or(&Value::Nil));
+        if let Some(end) = field(operation, "range_end") {
+            return Ok(Keys::Range(key.clone().unwrap_or_default(), end.clone()));
+        }
+        if is_list || shape::flag(OrderedMap::NAME, operation, "prefix")? {
+            let prefix = key.as_ref().map_or(is_list.then_some(""), Value::as_text);
+            return Ok(Keys::Prefix(prefix.ok_or_else(|| wrong("a string as its key"))?.to_owned()));
+        }
+        key.clone().map(Keys::One).ok_or_else(|| wrong("a key"))
+    }
+}
+
+impl std::fmt::Display for Keys {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Keys::One(key) => write!(formatter, "{key}"),
+            Keys::Prefix(prefix) => write!(formatter, "prefix {prefix:?}"),
+            Keys::Range(start, end) => write!(formatter, "{start}..{end}"),
+        }
+    }
+}
+
+impl OrderedStep {
+    fn get(key: &Value, value: &Value) -> OrderedStep {
+        let found = (!value.is_nil()).then(|| (key.clone(), Some(in_one_form(value))));
+        OrderedStep::Read(Keys::One(key.clone()), usize::MAX, found.into_iter().collect())
+    }
+
+    fn apply(&self, store: Store) -> Option<Store> {
+        match self {
+            OrderedStep::Read(keys, limit, found) => {
+                let mut actual = keys.entries(&store).take(*limit);
+                let mut is_next = |(key, value): &(Value, Option<Value>)| {
+                    actual.next().is_some_and(|next| next.0 == key && value.as_ref().is_none_or(|value| next.1 == value))
+                };
+                let fits = found.iter().all(&mut is_next) && actual.next().is_none();
+                drop(actual);
+                fits.then_some(store)
+            }
+            OrderedStep::Put(key, Value::Nil) => Some(store.without(key)),
+            OrderedStep::Put(key, value) => Some(store.with(key.clone(), value.clone())),
+            OrderedStep::Delete(keys, least, most) => {
+                let rest = keys.entries(&store).fold(store.clone(), |rest, (key, _)| rest.without(key));
+                (*least..=*most).contains(&(store.len() - rest.len())).then_some(rest)
+            }
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            OrderedStep::Read(Keys::One(key), _, found) => {
+                format!("get {key} → {}", found.first().and_then(|(_, value)| value.as_ref()).unwrap_or(&Value::Nil))
+            }
+            OrderedStep::Read(keys, _, found) => {
+                let entry = |(key, value): &(Value, Option<Value>)| match value {
+                    Some(value) => format!("{key} = {value}"),
+                    None => key.to_string(),
+                };
+                format!("read {keys} → {}", shape::list_in_words(found.iter().map(entry)))
+            }
+            OrderedStep::Put(key, value) => format!("put {key} {value}"),
+            OrderedStep::Delete(keys, 0, usize::MAX) => format!("delete {keys}"),
+            OrderedStep::Delete(keys, _, usize::MAX) => format!("delete {keys} → true"),
+            OrderedStep::Delete(keys, count, _) => format!("delete {keys} → {count}"),
+        }
+    }
+}
+
+impl OrderedMap {
+    /// The model's name.
+    pub const NAME: &'static str = "ordered-kv";
+
+    /// The further fields that it reads.
+    pub const FIELDS: &'static [&'static str] = &["limit", "prefix", "range_end"];
+
+    /// Creates a store with the entries of `initial`.
+    ///
+    /// # Errors
+    /// Fails unless `initial` is a map or nil.
+    pub fn with_initial(initial: &Value) -> Result<OrderedMap, ModelChoiceError> {
+        let initial = match initial {
+            Value::Nil => Entries::new(),
+            Value::Map(entries) => entries.iter().map(|(key, value)| (key.clone(), in_one_form(value))).collect(),
+            other => return Err(shape::wrong_initial(Self::NAME, "a map", other)),
+        };
+        Ok(OrderedMap { initial, is_partitioned: false })
+    }
+}
+
+fn read(operation: &Operation, result: &Value) -> Result<OrderedStep, ModelError> {
+    let keys = Keys::of(operation)?;
+    if let Keys::One(key) = &keys {
+        return Ok(OrderedStep::get(key, result));
+    }
+    let limit = match field(operation, "limit") {
+        None | Some(Value::Int(0)) => usize::MAX,
+        Some(limit) => count(limit)
+            .ok_or_else(|| shape::wrong_field(OrderedMap::NAME, operation, "a count as its limit", limit))?,
+    };
+    let entry = |item: &Value| match (operation.f(), item.as_sequence()) {
+        ("list", _) => Some((item.clone(), None)),
+        (_, Some([key, value])) => Some((key.clone(), Some(in_one_form(value)))),
+        _ => None,
+    };
+    let found = match in_one_form(result) {
+        Value::Map(entries) => Some(entries.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect()),
+        other => shape::elements(&other).and_then(|items| items.iter().map(entry).collect()),
+    };
+    let wrong = || shape::wrong_result(OrderedMap::NAME, operation, "[[key value] …], or for `list` the keys", result);
+    Ok(OrderedStep::Read(keys, limit, found.ok_or_else(wrong)?))
+}
+
+fn count(value: &Value) -> Option<usize> {
+    usize::try_from(value.as_int()?).ok()
+}
+
+fn delete(operation: &Operation) -> Result<OrderedStep, ModelError> {
+    let (least, most) = match operation.completion() {
+        Completion::Ok { value: Value::Bool(true), .. } => (1, usize::MAX),
+        Completion::Ok { value: Value::Bool(false), .. } => (0, 0),
+        Completion::Ok { value, .. } => count(value).map_or((0, usize::MAX), |count| (count, count)),
+        _ => (0, usize::MAX),
+    };
+    Ok(OrderedStep::Delete(Keys::of(operation)?, least, most))
+}
+
+fn batch(operation: &Operation) -> Result<Vec<OrderedStep>, ModelError> {
+    const EXPECTED: &str = "steps [[f key value] …] with f put, delete or get";
+    let wrong = || shape::wrong_argument(OrderedMap::NAME, operation, EXPECTED);
+    let mut steps = Vec::new();
+    for (position, step) in operation.value().as_sequence().ok_or_else(wrong)?.iter().enumerate() {
+        let Some([f, key, rest @ ..]) = step.as_sequence() else { return Err(wrong()) };
+        match (f.as_text(), rest, operation.completion()) {
+            (Some("put"), [value], _) => steps.push(OrderedStep::Put(key.clone(), in_one_form(value))),
+            (Some("delete"), [] | [Value::Nil], _) => steps.push(OrderedStep::Put(key.clone(), Value::Nil)),
+            (Some("get"), _, Completion::Ok { value: result, .. }) => {
+                match result.as_sequence().and_then(|steps| steps.get(position)?.as_sequence()) {
+                    Some([_, same, value]) if same == key => steps.push(OrderedStep::get(key, value)),
+                    _ => return Err(shape::wrong_result(OrderedMap::NAME, operation, "the same steps", result)),
+                }
+            }
+            (Some("get"), ..) => {}
+            _ => return Err(wrong()),
+        }
+    }
+    Ok(steps)
+}
+
+impl Model for OrderedMap {
+    type State = Store;
+    type Call = Vec<OrderedStep>;
+
+    fn name(&self) -> &str {
+        Self::NAME
+    }
+
+    fn init(&self) -> Store {
+        self.initial.clone()
+    }
+
+    fn prepared(&self, operations: &[Operation]) -> Option<OrderedMap> {
+        let is_on_one_key = |operation: &Operation| operation.f() != "batch" && matches!(Keys::of(operation), Ok(Keys::One(_)));
+        Some(OrderedMap { is_partitioned: operations.iter().all(is_on_one_key), ..self.clone() })
+    }
+
+    fn partition(&self, operation: &Operation) -> Option<Value> {
+        operation.key().filter(|_| self.is_partitioned).cloned()
+    }
+
+    fn meaning(&self, operation: &Operation) -> Result<Meaning<Self::Call>, ModelError> {
+        let steps = match (operation.f(), operation.completion()) {
+            ("get" | "read" | "list" | "delete", Completion::Fail { error, .. }) if shape::is_text(error, "not-found") => {
+                return Ok(Meaning::Completed(vec![OrderedStep::Read(Keys::of(operation)?, usize::MAX, Vec::new())]));
+            }
+            ("get" | "read" | "list", Completion::Ok { value, .. }) => vec![read(operation, value)?],
+            ("get" | "read" | "list", _) => return Ok(Meaning::Nothing),
+            ("put" | "write", _) => match Keys::of(operation)? {
+                Keys::One(key) => vec![OrderedStep::Put(key, in_one_form(operation.value()))],
+                _ => return Err(shape::wrong_argument(Self::NAME, operation, "a single key")),
+            },
+            ("delete", _) => vec![delete(operation)?],
+            ("batch", _) => batch(operation)?,
+            _ => return Err(shape::unknown_function(Self::NAME, operation, "get, list, put, delete, batch")),
+        };
+        Ok(shape::of_update(operation.completion(), steps))
+    }
+
+    fn step(&self, store: &Store, call: &Self::Call) -> Option<Store> {
+        call.iter().try_fold(store.clone(), |store, step| step.apply(store))
+    }
+
+    fn refusal(&self, store: &Store, call: &Self::Call) -> String {
+        format!("{} is impossible with {}", self.describe_call(call), self.describe_state(store))
+    }
+
+    fn is_pure(&self, call: &Self::Call) -> bool {
+        call.iter().all(|step| matches!(step, OrderedStep::Read(..) | OrderedStep::Delete(_, _, 0)))
+    }
+
+    fn is_finite(&self) -> bool {
+        true
+    }
+
+    fn heap_bytes(&self, store: &Store) -> usize {
+        store.own_bytes()
+    }
+
+    fn describe_call(&self, call: &Self::Call) -> String {
+        call.iter().map(OrderedStep::describe).collect::<Vec<_>>().join(", ")
+    }
+
+    fn describe_state(&self, store: &Store) -> String {
+        format!("map = {}", shape::list_in_words(store.iter().map(|(key, value)| format!("{key} = {value}"))))
+    }
+}

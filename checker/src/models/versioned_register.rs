@@ -1,0 +1,337 @@
+//! The model `versioned-register`: one value for each key, with conditional writes.
+//!
+//! The functions are `get` (or `read`), `put` (or `write`), `cas [expected new]` and `delete`. A missing key reads as nil. Further fields of an
+//! operation carry conditions and versions; case does not matter in their names, nor `-` versus `_`.
+//!
+//! | scheme | condition of a write or delete | in a result | rule |
+//! | --- | --- | --- | --- |
+//! | counter | `version`, `if_version` | `version` of a read, `new_version` of a write | 0 while the key is missing; each write adds 1 |
+//! | opaque | `if_match`, `if_none_match` | `etag` | an ETag identifies one value of its key; `*` matches any value |
+//! | increasing | `if_revision` | `revision` | each change gets a greater revision; 0 stands for a missing key |
+//! | existence | `if_absent` or `nx`, `if_present` or `xx` | `delete` may return a boolean, 0 or 1 | |
+//!
+//! A write whose condition did not hold ends as `fail` with the error `precondition-failed`, or returns `false` or 0. That is an observation, as is
+//! the error `not-found`. After a write with an unknown outcome, its ETag and revision are unknown until an operation shows them.
+
+use std::sync::Arc;
+
+use labrys_history::{Completion, Operation, Value};
+use rustc_hash::FxHashMap;
+
+use super::register::PRECONDITION_FAILED;
+use super::shape::{self, field, in_one_form};
+use crate::model::{Meaning, Model, ModelError};
+
+/// The model `versioned-register`.
+#[derive(Clone, Debug)]
+pub struct VersionedRegister {
+    initial: Value,
+    /// The first value that each key's ETags were returned with.
+    tagged: Arc<FxHashMap<(Option<Value>, Value), Value>>,
+}
+
+/// The state of one key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Versioned {
+    value: Value,
+    version: i64,
+    etag: Option<Value>,
+    /// The revision if it is known, and otherwise a lower bound.
+    revision: i64,
+    is_revision_known: bool,
+}
+
+/// A statement about a [`Versioned`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Fact {
+    Value(Value),
+    Exists(bool),
+    Version(i64),
+    /// An ETag, with the value that it identifies if the history shows that.
+    Etag(Value, Option<Value>),
+    OtherEtag(Value),
+    Revision(i64),
+}
+
+/// An operation on a [`VersionedRegister`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct VersionedCall {
+    f: &'static str,
+    /// The conditions of a write.
+    conditions: Vec<Fact>,
+    /// Whether some condition was false. Nothing is written then.
+    is_rejected: bool,
+    /// What the result says about the state before.
+    before: Vec<Fact>,
+    /// The new value; nil for a delete.
+    written: Option<Value>,
+    /// What the result says about the state afterwards.
+    after: Vec<Fact>,
+}
+
+impl Versioned {
+    /// Returns this state with what `fact` reveals about it, or `None` if `fact` is false.
+    fn assume(self, fact: &Fact) -> Option<Versioned> {
+        let exists = !self.value.is_nil();
+        match fact {
+            Fact::Value(value) => (*value == self.value).then_some(self),
+            Fact::Exists(expected) => (*expected == exists).then_some(self),
+            Fact::Version(version) => (*version == self.version).then_some(self),
+            Fact::Etag(etag, value) => {
+                let fits = self.etag.as_ref().is_none_or(|own| own == etag)
+                    && value.as_ref().is_none_or(|value| *value == self.value);
+                (exists && fits).then(|| Versioned { etag: Some(etag.clone()), ..self })
+            }
+            Fact::OtherEtag(etag) => (self.etag.as_ref() != Some(etag)).then_some(self),
+            Fact::Revision(0) if !exists => Some(self),
+            &Fact::Revision(revision) => {
+                let fits = revision == self.revision || (revision > self.revision && !self.is_revision_known);
+                fits.then_some(Versioned { revision, is_revision_known: true, ..self })
+            }
+        }
+    }
+
+    fn may_contradict(&self, fact: &Fact) -> bool {
+        let exists = !self.value.is_nil();
+        match fact {
+            Fact::Etag(..) | Fact::OtherEtag(_) if exists && self.etag.is_none() => true,
+            Fact::Revision(revision) if !self.is_revision_known && (exists || *revision != 0) => true,
+            _ => self.clone().assume(fact).is_none(),
+        }
+    }
+
+    fn write(self, value: &Value) -> Versioned {
+        if value.is_nil() && self.value.is_nil() {
+            // Some systems give this delete a revision.
+            return Versioned { is_revision_known: false, ..self };
+        }
+        let version = if value.is_nil() { 0 } else { self.version + 1 };
+        let revision = self.revision.saturating_add(1);
+        Versioned { value: value.clone(), version, etag: None, revision, is_revision_known: false }
+    }
+}
+
+impl std::fmt::Display for Fact {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Fact::Value(value) => write!(formatter, "{value}"),
+            Fact::Exists(exists) => formatter.write_str(if *exists { "present" } else { "absent" }),
+            Fact::Version(version) => write!(formatter, "version {version}"),
+            Fact::Etag(etag, _) => write!(formatter, "ETag {etag}"),
+            Fact::OtherEtag(etag) => write!(formatter, "not ETag {etag}"),
+            Fact::Revision(revision) => write!(formatter, "revision {revision}"),
+        }
+    }
+}
+
+impl VersionedRegister {
+    /// The model's name.
+    pub const NAME: &'static str = "versioned-register";
+
+    /// The further fields that it reads.
+    pub const FIELDS: &'static [&'static str] = &[
+        "etag",
+        "if_absent",
+        "if_match",
+        "if_none_match",
+        "if_present",
+        "if_revision",
+        "if_version",
+        "new_version",
+        "nx",
+        "revision",
+        "version",
+        "xx",
+    ];
+
+    /// Creates a register that holds `initial` at version 0.
+    #[must_use]
+    pub fn new(initial: &Value) -> VersionedRegister {
+        VersionedRegister { initial: in_one_form(initial), tagged: Arc::default() }
+    }
+
+    fn etag(&self, operation: &Operation, etag: &Value) -> Fact {
+        Fact::Etag(etag.clone(), self.tagged.get(&(operation.key().cloned(), etag.clone())).cloned())
+    }
+
+    fn conditions(&self, operation: &Operation) -> Result<Vec<Fact>, ModelError> {
+        let is_any = |etag: &Value| etag.as_text() == Some("*");
+        let mut facts = Vec::new();
+        for name in ["version", "if_version"] {
+            facts.extend(integer(operation, name)?.map(Fact::Version));
+        }
+        facts.extend(integer(operation, "if_revision")?.map(Fact::Revision));
+        let matches = |etag| if is_any(etag) { Fact::Exists(true) } else { self.etag(operation, etag) };
+        facts.extend(field(operation, "if_match").map(matches));
+        let differs = |etag: &Value| if is_any(etag) { Fact::Exists(false) } else { Fact::OtherEtag(etag.clone()) };
+        facts.extend(field(operation, "if_none_match").map(differs));
+        for (name, exists) in [("if_absent", false), ("nx", false), ("if_present", true), ("xx", true)] {
+            facts.extend(shape::flag(Self::NAME, operation, name)?.then_some(Fact::Exists(exists)));
+        }
+        Ok(facts)
+    }
+
+    /// Returns what the fields of a result say. `version` names the field with the counter.
+    fn returned(&self, operation: &Operation, version: &str) -> Result<Vec<Fact>, ModelError> {
+        let mut facts = Vec::from_iter(integer(operation, version)?.map(Fact::Version));
+        facts.extend(field(operation, "etag").map(|etag| self.etag(operation, etag)));
+        facts.extend(integer(operation, "revision")?.map(Fact::Revision));
+        Ok(facts)
+    }
+
+    fn read(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
+        let after = match operation.completion() {
+            Completion::Ok { value, .. } => {
+                let mut facts = vec![Fact::Value(in_one_form(value))];
+                // Go programs record a zero version with the input of a read.
+                let version = shape::field_in(operation.result_fields(), "version");
+                facts.extend(version.map(|version| as_integer(operation, version)).transpose()?.map(Fact::Version));
+                facts.extend(self.returned(operation, "new_version")?);
+                facts
+            }
+            Completion::Fail { error, .. } if shape::is_text(error, "not-found") => vec![Fact::Exists(false)],
+            _ => return Ok(Meaning::Nothing),
+        };
+        Ok(Meaning::Completed(VersionedCall { f: "get", after, ..VersionedCall::default() }))
+    }
+
+    fn update(&self, operation: &Operation, mut call: VersionedCall) -> Result<Meaning<VersionedCall>, ModelError> {
+        call.conditions.extend(self.conditions(operation)?);
+        match operation.completion() {
+            Completion::Info { .. } => return Ok(Meaning::Crashed(call)),
+            Completion::Fail { error, .. } if shape::is_text(error, "not-found") => {
+                let before = vec![Fact::Exists(false)];
+                call = VersionedCall { f: call.f, before, ..VersionedCall::default() };
+            }
+            Completion::Fail { error, .. } => {
+                if call.conditions.is_empty() || !shape::is_text(error, PRECONDITION_FAILED) {
+                    return Ok(Meaning::Nothing);
+                }
+                call.is_rejected = true;
+            }
+            Completion::Ok { value, .. } => {
+                match shape::as_yes_or_no(value).filter(|_| value != operation.value()) {
+                    Some(false) if !call.conditions.is_empty() => call.is_rejected = true,
+                    Some(existed) if call.f == "delete" => call.before.push(Fact::Exists(existed)),
+                    _ => {}
+                }
+                if !call.is_rejected {
+                    call.after = self.returned(operation, "new_version")?;
+                    call.after.extend(created_version(operation)?.map(Fact::Version));
+                }
+            }
+        }
+        Ok(Meaning::Completed(call))
+    }
+}
+
+/// Returns the `version` of a write's completion if its invocation has another one. Zero is Go's value for a field that was not set.
+fn created_version(operation: &Operation) -> Result<Option<i64>, ModelError> {
+    let returned = shape::field_in(operation.result_fields(), "version");
+    let created = returned.filter(|&returned| Some(returned) != field(operation, "version"));
+    Ok(created.map(|version| as_integer(operation, version)).transpose()?.filter(|&version| version != 0))
+}
+
+fn integer(operation: &Operation, name: &str) -> Result<Option<i64>, ModelError> {
+    field(operation, name).map(|value| as_integer(operation, value)).transpose()
+}
+
+fn as_integer(operation: &Operation, value: &Value) -> Result<i64, ModelError> {
+    let wrong = || shape::wrong_field(VersionedRegister::NAME, operation, "an integer version or revision", value);
+    value.as_int().ok_or_else(wrong)
+}
+
+/// Returns the value that a successful read or write left.
+fn value_after<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
+    let Completion::Ok { value: result, .. } = operation.completion() else { return None };
+    match operation.f() {
+        "get" | "read" => Some(result),
+        _ if shape::as_yes_or_no(result) == Some(false) => None,
+        "put" | "write" => Some(operation.value()),
+        "cas" => operation.value().as_sequence()?.get(1),
+        _ => None,
+    }
+}
+
+impl Model for VersionedRegister {
+    type State = Versioned;
+    type Call = VersionedCall;
+
+    fn name(&self) -> &str {
+        Self::NAME
+    }
+
+    fn init(&self) -> Versioned {
+        // The first write may get revision 0.
+        let is_revision_known = self.initial.is_nil();
+        Versioned { value: self.initial.clone(), version: 0, etag: None, revision: -1, is_revision_known }
+    }
+
+    fn prepared(&self, operations: &[Operation]) -> Option<VersionedRegister> {
+        let mut tagged = FxHashMap::default();
+        for operation in operations {
+            if let Some((etag, value)) = field(operation, "etag").zip(value_after(operation)) {
+                tagged.entry((operation.key().cloned(), etag.clone())).or_insert_with(|| in_one_form(value));
+            }
+        }
+        Some(VersionedRegister { tagged: Arc::new(tagged), ..self.clone() })
+    }
+
+    fn meaning(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
+        let write = |f, value: &Value, conditions| {
+            let call = VersionedCall { f, conditions, written: Some(in_one_form(value)), ..Default::default() };
+            self.update(operation, call)
+        };
+        match (operation.f(), operation.value().as_sequence()) {
+            ("get" | "read", _) => self.read(operation),
+            ("put" | "write", _) => write("put", operation.value(), Vec::new()),
+            ("delete", _) => write("delete", &Value::Nil, Vec::new()),
+            ("cas", Some([expected, new])) => write("put", new, vec![Fact::Value(in_one_form(expected))]),
+            ("cas", _) => Err(shape::wrong_argument(Self::NAME, operation, "a pair [expected new]")),
+            _ => Err(shape::unknown_function(Self::NAME, operation, "get, put, cas, delete")),
+        }
+    }
+
+    fn step(&self, state: &Versioned, call: &VersionedCall) -> Option<Versioned> {
+        if call.is_rejected {
+            return call.conditions.iter().any(|fact| state.may_contradict(fact)).then(|| state.clone());
+        }
+        let before = call.conditions.iter().chain(&call.before).try_fold(state.clone(), Versioned::assume)?;
+        let after = match &call.written {
+            Some(value) => before.write(value),
+            None => before,
+        };
+        call.after.iter().try_fold(after, Versioned::assume)
+    }
+
+    fn refusal(&self, state: &Versioned, call: &VersionedCall) -> String {
+        format!("{} is impossible with {}", self.describe_call(call), self.describe_state(state))
+    }
+
+    /// A read that reveals an ETag or a revision changes what the state knows.
+    fn is_pure(&self, call: &VersionedCall) -> bool {
+        let reveals = |fact: &Fact| matches!(fact, Fact::Etag(..) | Fact::Revision(_));
+        call.is_rejected || (call.written.is_none() && !call.after.iter().any(reveals))
+    }
+
+    fn describe_call(&self, call: &VersionedCall) -> String {
+        let listed = |intro: &str, facts: Vec<&Fact>| match facts.as_slice() {
+            [] => String::new(),
+            facts => format!(" {intro} {}", facts.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
+        };
+        let value = call.written.iter().filter(|value| !value.is_nil()).map(|value| format!(" {value}"));
+        let result = match call.is_rejected {
+            true => " → rejected".to_owned(),
+            false => listed("→", call.before.iter().chain(&call.after).collect()),
+        };
+        let conditions = listed("if", call.conditions.iter().collect());
+        format!("{}{}{conditions}{result}", call.f, value.collect::<String>())
+    }
+
+    fn describe_state(&self, state: &Versioned) -> String {
+        let etag = state.etag.as_ref().map(|etag| format!(", ETag {etag}")).unwrap_or_default();
+        let is_shown = state.is_revision_known && state.revision >= 0;
+        let revision = if is_shown { format!(", revision {}", state.revision) } else { String::new() };
+        format!("register = {} (version {}{etag}{revision})", state.value, state.version)
+    }
+}

@@ -1,0 +1,122 @@
+//! The checkers that a [`Program`] provides.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use labrys_checker::verdict::{CheckVerdict, Evidence, Validity};
+use labrys_checker::{Budget, CheckError, Checker, Context, Linearizable};
+use labrys_history::{EventKind, History, Operation};
+use serde::Deserialize;
+
+use crate::process::{Capability, Failure, Program, ProgramError};
+use crate::wire::{self, ALL, BATCH, Classified};
+
+/// Maximum number of violations in the evidence. The statistics count all.
+const VIOLATIONS_SHOWN: usize = 20;
+
+impl Program {
+    /// Returns the checker of linearizability if the program has a model, and then its checker of whole histories if it has one.
+    ///
+    /// # Errors
+    /// Fails if it has neither.
+    pub fn checkers(&self) -> Result<Vec<Box<dyn Checker>>, ProgramError> {
+        let provided = [Capability::Step, Capability::Check].into_iter().filter(|&kind| self.provides(kind));
+        let checker = |kind| Box::new(ProgramChecker(self.clone(), kind)) as Box<dyn Checker>;
+        let checkers: Vec<Box<dyn Checker>> = provided.map(checker).collect();
+        if checkers.is_empty() {
+            let problem = "it defines neither `step` nor `check`. See docs/models.md".to_owned();
+            return Err(self.error(problem.into(), |_| None));
+        }
+        Ok(checkers)
+    }
+}
+
+struct ProgramChecker(Program, Capability);
+
+impl Checker for ProgramChecker {
+    fn name(&self) -> &str {
+        if self.1 == Capability::Step { Linearizable::NAME } else { self.0.name() }
+    }
+
+    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let operations = history.operations();
+        let checked = match self.1 {
+            Capability::Step => crate::model::check(&self.0, &operations, context),
+            _ => check_whole(&self.0, &operations, &context.budget),
+        };
+        match checked {
+            Ok(verdict) => Ok(verdict),
+            // Ctrl-C reaches the program too.
+            Err(_) if is_cancelled(&context.budget) => Ok(unknown(self.name(), "the check was cancelled")),
+            Err(failure) => {
+                Err(CheckError::Program(self.0.error(failure, wire::by_id(&operations)).to_string()))
+            }
+        }
+    }
+}
+
+/// The answer to `check`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Findings {
+    violations: Vec<Violation>,
+    /// Why the history cannot be called valid although there is no violation.
+    unknown: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Violation {
+    message: String,
+    #[serde(default)]
+    operations: Vec<u64>,
+}
+
+fn check_whole(program: &Program, operations: &[Operation], budget: &Budget) -> Result<CheckVerdict, Failure> {
+    let (mut process, _) = program.start()?;
+    for batch in operations.chunks(BATCH) {
+        let batch = batch.iter().map(|operation| (operation.invoke_index(), wire::members(operation, ALL)));
+        process.ask::<Classified>(wire::operations_request(batch), program.timeout)?;
+    }
+    let is_over = || is_cancelled(budget) || budget.time.is_some_and(|(clock, limit)| clock() >= limit);
+    let request = r#"{"request":"check"}"#.to_owned();
+    let Some(Findings { violations, unknown: doubt }) = process.ask_until(request, &is_over)? else {
+        let why = if is_cancelled(budget) { "the check was cancelled" } else { "the time limit ran out" };
+        return Ok(unknown(program.name(), &process.interrupt(why).problem));
+    };
+    let exists = |id: &&u64| operations.binary_search_by_key(*id, Operation::invoke_index).is_ok();
+    if let Some(id) = violations.iter().flat_map(|violation| &violation.operations).find(|id| !exists(id)) {
+        return Err(format!("a violation names the operation {id}, which does not exist").into());
+    }
+    let has_ok = operations.iter().any(|operation| operation.completion().kind() == EventKind::Ok);
+    let (validity, reason) = match (violations.as_slice(), doubt) {
+        ([only], _) => (Validity::Invalid, only.message.clone()),
+        ([first, rest @ ..], _) => (Validity::Invalid, format!("{} (and {} more)", first.message, rest.len())),
+        ([], Some(reason)) => (Validity::Unknown, reason),
+        ([], None) if !has_ok => (Validity::Unknown, "nothing was checked: no operation succeeded".to_owned()),
+        ([], None) => (Validity::Valid, String::new()),
+    };
+    let counts = [("operations", operations.len()), ("violations", violations.len())];
+    let shown = violations.into_iter().take(VIOLATIONS_SHOWN);
+    Ok(CheckVerdict {
+        validity,
+        evidence: shown.map(|found| Evidence::Broken { what: found.message, events: found.operations }).collect(),
+        statistics: counts.map(|(name, count)| (name.to_owned(), count.into())).into(),
+        ..unknown(program.name(), &reason)
+    })
+}
+
+fn is_cancelled(budget: &Budget) -> bool {
+    budget.cancelled.is_some_and(|cancelled| cancelled.load(Ordering::Relaxed))
+}
+
+fn unknown(checker: &str, reason: &str) -> CheckVerdict {
+    CheckVerdict {
+        checker: checker.to_owned(),
+        validity: Validity::Unknown,
+        reason: reason.to_owned(),
+        partitions: Vec::new(),
+        evidence: Vec::new(),
+        statistics: BTreeMap::new(),
+    }
+}

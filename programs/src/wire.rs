@@ -1,0 +1,166 @@
+//! Operations as programs see them: plain JSON, and their default descriptions.
+
+use std::fmt::Write as _;
+
+use labrys_history::{Completion, Operation, Process, Text, Value};
+use serde::Deserialize;
+
+use crate::process::{Failure, Include};
+
+/// Maximum number of operations or steps in one request, so that the timeout does not depend on the size of the history.
+pub(crate) const BATCH: usize = 1_000;
+
+/// Everything, as checkers and workloads get it.
+pub(crate) const ALL: &[Include] = &[Include::Failed, Include::Process, Include::Time];
+
+/// The answer to `operations`. Each list has one element for each operation.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Classified {
+    pub partitions: Option<Vec<Value>>,
+    pub read_only: Option<Vec<bool>>,
+}
+
+/// Returns the request that defines these operations, each given by its ID and its [`members`].
+pub(crate) fn operations_request<S: AsRef<str>>(operations: impl Iterator<Item = (u64, S)>) -> String {
+    let mut request = r#"{"request":"operations","operations":"#.to_owned();
+    list(&mut request, ['[', ']'], operations, |out, (id, members)| {
+        let _ = write!(out, r#"{{"id":{id},{}}}"#, members.as_ref());
+    });
+    request + "}"
+}
+
+/// Returns the members of an operation's JSON object, except its ID. Operations that a model cannot tell apart give equal text.
+pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
+    let mut out = r#""f":"#.to_owned();
+    string(&mut out, operation.f());
+    let completion = operation.completion();
+    let _ = write!(out, r#","outcome":"{}""#, completion.kind());
+    let (result, error) = match completion {
+        Completion::Ok { value, .. } => (Some(value), None),
+        Completion::Fail { error, .. } | Completion::Info { error, .. } => (None, error),
+    };
+    let values =
+        [("key", operation.key()), ("value", Some(operation.value())), ("result", result), ("error", error)];
+    for (name, value) in values {
+        if let Some(value) = value.filter(|value| !value.is_nil()) {
+            let _ = write!(out, r#","{name}":"#);
+            json(&mut out, value);
+        }
+    }
+    for (name, fields) in [("fields", operation.fields()), ("result_fields", operation.result_fields())] {
+        if !fields.is_empty() {
+            let _ = write!(out, r#","{name}":"#);
+            object(&mut out, fields.iter().map(|(name, value)| (name.to_string(), value)));
+        }
+    }
+    if include.contains(&Include::Process) {
+        out.push_str(r#","process":"#);
+        match operation.process() {
+            Process::Client(number) => out.push_str(&number.to_string()),
+            Process::Named(name) => string(&mut out, name),
+        }
+    }
+    if include.contains(&Include::Time) {
+        times(&mut out, operation);
+    }
+    out
+}
+
+fn times(out: &mut String, operation: &Operation) {
+    let _ = write!(out, r#","start_ns":{},"invoked_at":{}"#, operation.invoke_time_ns(), operation.invoked_at());
+    // An operation with an unknown outcome may take effect after its client gave up.
+    if let Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } = operation.completion()
+        && let Some(at) = operation.completed_at()
+    {
+        let _ = write!(out, r#","end_ns":{time_ns},"completed_at":{at}"#);
+    }
+}
+
+/// Appends `value` as plain JSON. Keywords become strings, and lists and sets become arrays. Sets and maps are sorted.
+pub(crate) fn json(out: &mut String, value: &Value) {
+    match value {
+        Value::Nil => out.push_str("null"),
+        Value::Bool(_) | Value::Int(_) => out.push_str(&value.to_string()),
+        Value::BigInt(digits) => out.push_str(digits),
+        Value::Float(number) if number.is_finite() => out.push_str(&format!("{number:?}")),
+        Value::String(text) | Value::Keyword(text) | Value::Symbol(text) => string(out, text),
+        Value::List(elements) | Value::Vector(elements) => list(out, ['[', ']'], elements.iter(), json),
+        Value::Set(elements) => {
+            let mut sorted: Vec<&Value> = elements.iter().collect();
+            sorted.sort_unstable();
+            list(out, ['[', ']'], sorted.into_iter(), json);
+        }
+        Value::Map(entries) => {
+            let name = |key: &Value| key.as_text().map_or_else(|| key.to_string(), str::to_owned);
+            object(out, entries.iter().map(|(key, value)| (name(key), value)));
+        }
+        _ => string(out, &value.to_string()),
+    }
+}
+
+fn object<'v>(out: &mut String, entries: impl Iterator<Item = (String, &'v Value)>) {
+    let mut sorted: Vec<(String, &Value)> = entries.collect();
+    sorted.sort_unstable();
+    list(out, ['{', '}'], sorted.into_iter(), |out, (name, value)| {
+        string(out, &name);
+        out.push(':');
+        json(out, value);
+    });
+}
+
+fn string(out: &mut String, text: &str) {
+    out.push_str(&serde_json::to_string(text).unwrap_or_default());
+}
+
+/// Appends `items` between `brackets`, separated by commas.
+pub(crate) fn list<T>(
+    out: &mut String,
+    brackets: [char; 2],
+    items: impl Iterator<Item = T>,
+    mut append: impl FnMut(&mut String, T),
+) {
+    out.push(brackets[0]);
+    for (position, item) in items.enumerate() {
+        if position > 0 {
+            out.push(',');
+        }
+        append(out, item);
+    }
+    out.push(brackets[1]);
+}
+
+/// Describes an operation: `put "x" 3 version=1`, `get "x" → 3`. The key is left out if it names the operation's `partition`.
+pub(crate) fn describe(operation: &Operation, partition: Option<&Value>) -> String {
+    let fields = |fields: &[(Text, Value)]| -> String {
+        fields.iter().map(|(name, value)| format!(" {name}={value}")).collect()
+    };
+    let key = operation.key().filter(|&key| Some(key) != partition);
+    let arguments = key.into_iter().chain(Some(operation.value()).filter(|value| !value.is_nil()));
+    let arguments: String = arguments.map(|value| format!(" {value}")).collect();
+    let outcome = match operation.completion() {
+        Completion::Ok { value, .. } if value == operation.value() && !value.is_nil() => String::new(),
+        Completion::Ok { value, .. } => format!(" → {value}"),
+        Completion::Fail { error: Some(error), .. } => format!(" → failed with {error}"),
+        Completion::Fail { .. } => " → failed".to_owned(),
+        Completion::Info { .. } => " → unknown".to_owned(),
+    };
+    let (given, returned) = (fields(operation.fields()), fields(operation.result_fields()));
+    format!("{}{arguments}{given}{outcome}{returned}", operation.f())
+}
+
+/// Returns a function that describes an operation by its ID, for error messages.
+pub(crate) fn by_id<'o>(operations: &'o [Operation]) -> impl Fn(u64) -> Option<String> + 'o {
+    |id| {
+        let operation = operations.iter().find(|operation| operation.invoke_index() == id)?;
+        Some(format!("#{id} ({})", describe(operation, None)))
+    }
+}
+
+/// Fails unless the list `name` of an answer has one element for each question.
+pub(crate) fn expect_length<T>(name: &str, answers: &[T], questions: usize) -> Result<(), Failure> {
+    match answers.len() {
+        length if length == questions => Ok(()),
+        length => Err(format!("`{name}` of its answer has {length} elements instead of {questions}").into()),
+    }
+}

@@ -1,0 +1,5 @@
+//! Programs as models and checkers, with real `python3` and `go`.
+
+mod agreement;
+mod behaviour;
+mod support;

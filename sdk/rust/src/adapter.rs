@@ -1,0 +1,150 @@
+//! Translates a user's model and operations into the model and the events of `labrys-checker`.
+
+use std::collections::BTreeMap;
+
+use labrys_checker::{Meaning, ModelError};
+use labrys_history::{Event, EventKind, History, OrderBy, Process, Text, Value};
+
+use crate::{Hints, Model, Operation};
+
+/// A user's operations as events.
+pub(crate) struct Recorded {
+    pub history: History,
+    /// For each event, the position of its operation in the user's slice.
+    pub positions: Vec<usize>,
+}
+
+impl Recorded {
+    /// `name` gives the function of an operation's events. Fails with the reason if the operations cannot be checked.
+    pub fn of<M: Model>(
+        model: &M,
+        operations: &[Operation<M::Op>],
+        name: impl Fn(&M::Op) -> Text,
+    ) -> Result<Recorded, String> {
+        let keys: Vec<Option<Value>> =
+            operations.iter().map(|operation| model.partition(&operation.op).map(Value::from)).collect();
+        validate(operations, &keys)?;
+        let mut by_start: Vec<usize> = (0..operations.len()).collect();
+        by_start.sort_by_key(|&at| (operations[at].start, operations[at].end.unwrap_or(u64::MAX)));
+        let mut events: Vec<(usize, Event)> = Vec::with_capacity(2 * operations.len());
+        let mut processes = Processes::of(operations);
+        for position in by_start {
+            let operation = &operations[position];
+            let (process, f) = (processes.assign(operation), name(&operation.op));
+            let completion = operation.end.map(|end| (EventKind::Ok, end));
+            for (kind, time) in std::iter::once((EventKind::Invoke, operation.start)).chain(completion) {
+                let mut event = Event::new(0, time, Process::Client(process), kind, f.clone(), Value::Nil);
+                event.key.clone_from(&keys[position]);
+                events.push((position, event));
+            }
+        }
+        // Stable, so that a process's events with equal times stay in order.
+        events.sort_by_key(|(_, event)| event.time_ns);
+        (0..).zip(&mut events).for_each(|(index, (_, event))| event.index = index);
+        let (positions, events) = events.into_iter().unzip();
+        Ok(Recorded { history: History::from_validated(events).ordered_by(OrderBy::Time), positions })
+    }
+}
+
+fn validate<Op>(operations: &[Operation<Op>], keys: &[Option<Value>]) -> Result<(), String> {
+    let is_reversed = |operation: &Operation<Op>| operation.end.is_some_and(|end| end < operation.start);
+    if let Some(position) = operations.iter().position(is_reversed) {
+        return Err(format!("operation {position} ends before it starts"));
+    }
+    if operations.iter().all(|operation| operation.end.is_none()) {
+        return Err("the history has no completed operation".to_owned());
+    }
+    match keys.iter().position(Option::is_none) {
+        Some(position) if keys.iter().any(Option::is_some) => {
+            Err(format!("operation {position} has no partition, but others have one"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Maps clients to processes, which have one operation at a time. A client whose last operation is still open becomes a new process.
+struct Processes {
+    /// By client: its current process, and the end of that process's last operation.
+    current: BTreeMap<u64, (u64, Option<u64>)>,
+    last_used: u64,
+}
+
+impl Processes {
+    fn of<Op>(operations: &[Operation<Op>]) -> Processes {
+        let last_used = operations.iter().map(|operation| operation.client).max().unwrap_or(0);
+        Processes { current: BTreeMap::new(), last_used }
+    }
+
+    fn assign<Op>(&mut self, operation: &Operation<Op>) -> u64 {
+        let process = match self.current.get(&operation.client) {
+            None => operation.client,
+            Some(&(process, Some(end))) if end <= operation.start => process,
+            Some(_) => loop {
+                self.last_used = self.last_used.wrapping_add(1);
+                if !self.current.contains_key(&self.last_used) {
+                    break self.last_used;
+                }
+            },
+        };
+        self.current.insert(operation.client, (process, operation.end));
+        process
+    }
+}
+
+pub(crate) struct Adapter<'a, M: Model> {
+    pub model: &'a M,
+    pub hints: Option<&'a dyn Hints<State = M::State, Op = M::Op>>,
+    pub history: &'a [Operation<M::Op>],
+    /// See [`Recorded::positions`].
+    pub positions: &'a [usize],
+}
+
+impl<'a, M: Model> labrys_checker::Model for Adapter<'a, M> {
+    type State = M::State;
+    type Call = &'a M::Op;
+
+    fn name(&self) -> &str {
+        std::any::type_name::<M>()
+    }
+
+    fn init(&self) -> M::State {
+        self.model.init()
+    }
+
+    fn meaning(&self, recorded: &labrys_history::Operation) -> Result<Meaning<Self::Call>, ModelError> {
+        let Operation { op, end, .. } = &self.history[self.positions[recorded.invoke_index() as usize]];
+        Ok(if end.is_some() { Meaning::Completed(op) } else { Meaning::Crashed(op) })
+    }
+
+    fn step(&self, state: &M::State, op: &Self::Call) -> Option<M::State> {
+        self.model.step(state, op)
+    }
+
+    fn refusal(&self, state: &M::State, _: &Self::Call) -> String {
+        format!("impossible with {}", self.model.describe_state(state))
+    }
+
+    fn is_pure(&self, op: &Self::Call) -> bool {
+        self.hints.is_some_and(|hints| hints.is_read_only(op))
+    }
+
+    fn is_unreachable(&self, state: &M::State, op: &Self::Call) -> bool {
+        self.hints.is_some_and(|hints| hints.is_unreachable(state, op))
+    }
+
+    fn is_finite(&self) -> bool {
+        self.hints.is_some_and(|hints| hints.is_finite())
+    }
+
+    fn heap_bytes(&self, state: &M::State) -> usize {
+        self.hints.map_or(0, |hints| hints.heap_bytes(state))
+    }
+
+    fn describe_call(&self, op: &Self::Call) -> String {
+        self.model.describe_op(op)
+    }
+
+    fn describe_state(&self, state: &M::State) -> String {
+        self.model.describe_state(state)
+    }
+}

@@ -1,0 +1,256 @@
+#![doc = include_str!("../README.md")]
+
+mod adapter;
+
+use std::fmt::{self, Debug};
+use std::hash::Hash;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use labrys_checker::linearizable::check_with;
+use labrys_checker::verdict::{self, Evidence};
+use labrys_checker::{Budget, Context};
+use labrys_reports::{Inputs, RunDescription, counterexample, report};
+
+use adapter::{Adapter, Recorded};
+pub use labrys_checker::verdict::Validity;
+
+/// A sequential specification: how the object behaves with a single client.
+pub trait Model: Sync {
+    /// The object's state. The search clones and hashes it often. Equal states must behave alike.
+    type State: Clone + Eq + Hash + Debug + Send + Sync + 'static;
+    /// An operation with its arguments and its result. If an operation can have an unknown outcome, make its result an `Option`.
+    type Op: Eq + Hash + Debug + Sync;
+
+    /// Returns the initial state, of each partition if there are any.
+    fn init(&self) -> Self::State;
+
+    /// Returns the state after `op`, or `None` if `op` cannot have its result in `state`. Must depend only on its arguments.
+    fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
+
+    /// Names the independent part of the object that `op` is on, usually its key. Either all operations have one, or none.
+    fn partition(&self, op: &Self::Op) -> Option<String> {
+        let _ = op;
+        None
+    }
+
+    /// Describes an operation in counterexamples and timelines.
+    fn describe_op(&self, op: &Self::Op) -> String {
+        format!("{op:?}")
+    }
+
+    /// Describes a state in counterexamples and timelines.
+    fn describe_state(&self, state: &Self::State) -> String {
+        format!("state = {state:?}")
+    }
+}
+
+/// Facts about a [`Model`] that speed up the search. Pass the model to [`Checker::with_hints`] to use them.
+///
+/// A false hint can make a correct history invalid or unknown. It cannot make an incorrect one valid, because every linearization is
+/// verified with [`Model::step`] alone.
+pub trait Hints: Model {
+    /// Returns whether `op` changes no state in which it is possible. A write does not qualify, even of the current value.
+    fn is_read_only(&self, op: &Self::Op) -> bool {
+        let _ = op;
+        false
+    }
+
+    /// Returns whether `op`, which is impossible in `state`, is also impossible in all later states, e.g. a read of an old version.
+    fn is_unreachable(&self, state: &Self::State, op: &Self::Op) -> bool {
+        let _ = (state, op);
+        false
+    }
+
+    /// Returns whether repeating a finite set of operations reaches only finitely many states, as in a register but not a counter.
+    fn is_finite(&self) -> bool {
+        false
+    }
+
+    /// Returns the approximate heap memory that `state` owns, for [`Checker::memory_limit`].
+    fn heap_bytes(&self, state: &Self::State) -> usize {
+        let _ = state;
+        0
+    }
+}
+
+/// An operation of a history.
+///
+/// One operation precedes another if it ends strictly before the other starts. Consecutive operations of one client in one
+/// partition keep their order even if the times are equal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Operation<Op> {
+    /// The client or thread that ran it.
+    pub client: u64,
+    /// Its arguments and result.
+    pub op: Op,
+    /// The time of its invocation. Timelines show it as nanoseconds.
+    pub start: u64,
+    /// The time of its response, or `None` if its outcome is unknown.
+    pub end: Option<u64>,
+}
+
+impl<Op> Operation<Op> {
+    /// Creates an operation that took effect between `start` and `end`.
+    pub fn completed(client: u64, op: Op, start: u64, end: u64) -> Self {
+        Operation { client, op, start, end: Some(end) }
+    }
+
+    /// Creates an operation that may take effect at any time from `start` on, or never.
+    pub fn unknown(client: u64, op: Op, start: u64) -> Self {
+        Operation { client, op, start, end: None }
+    }
+}
+
+/// Checks `history`, which may be in any order, without hints or limits. The worst case is exponential in the number of concurrent
+/// operations.
+pub fn check<M: Model>(model: &M, history: &[Operation<M::Op>]) -> Verdict {
+    Checker::new(model).check(history)
+}
+
+/// A check with hints or limits.
+///
+/// ```
+/// # use labrys_linearizability::*;
+/// struct Counter;
+///
+/// impl Model for Counter {
+///     type State = u64;
+///     /// An amount to add, and the total that was returned.
+///     type Op = (u64, Option<u64>);
+///     fn init(&self) -> u64 { 0 }
+///     fn step(&self, total: &u64, &(amount, result): &Self::Op) -> Option<u64> {
+///         result.is_none_or(|result| result == total + amount).then_some(total + amount)
+///     }
+/// }
+///
+/// impl Hints for Counter {
+///     fn is_read_only(&self, &(amount, _): &Self::Op) -> bool { amount == 0 }
+/// }
+///
+/// let history = [Operation::unknown(0, (5, None), 0), Operation::completed(1, (0, Some(5)), 10, 20)];
+/// let checker = Checker::with_hints(&Counter).time_limit(std::time::Duration::from_secs(60));
+/// assert_eq!(checker.check(&history).validity(), Validity::Valid);
+/// ```
+pub struct Checker<'m, M: Model> {
+    model: &'m M,
+    hints: Option<&'m dyn Hints<State = M::State, Op = M::Op>>,
+    time_limit: Option<Duration>,
+    memory_limit_bytes: Option<usize>,
+}
+
+impl<'m, M: Model> Checker<'m, M> {
+    /// Creates a checker without hints or limits.
+    pub fn new(model: &'m M) -> Self {
+        Checker { model, hints: None, time_limit: None, memory_limit_bytes: None }
+    }
+
+    /// Creates a checker that relies on the model's [`Hints`].
+    pub fn with_hints(model: &'m M) -> Self
+    where
+        M: Hints,
+    {
+        Checker { hints: Some(model), ..Checker::new(model) }
+    }
+
+    /// Sets the time after which the verdict is [`Validity::Unknown`].
+    #[must_use]
+    pub fn time_limit(self, limit: Duration) -> Self {
+        Checker { time_limit: Some(limit), ..self }
+    }
+
+    /// Sets the memory of the search, in bytes, beyond which the verdict is [`Validity::Unknown`].
+    #[must_use]
+    pub fn memory_limit(self, bytes: usize) -> Self {
+        Checker { memory_limit_bytes: Some(bytes), ..self }
+    }
+
+    /// Checks `history`, which may be in any order.
+    pub fn check(&self, history: &[Operation<M::Op>]) -> Verdict {
+        let started = Instant::now();
+        let clock = || started.elapsed();
+        let budget = Budget { memory_limit_bytes: self.memory_limit_bytes, ..Budget::unlimited() };
+        let budget = self.time_limit.map_or(budget, |limit| budget.with_time_limit(&clock, limit));
+        self.check_within(history, budget).unwrap_or_else(|reason| Verdict {
+            full: verdict::Verdict::of(Vec::new()),
+            text: format!("Unknown: {reason}"),
+            counterexample: Vec::new(),
+        })
+    }
+
+    fn check_within(&self, history: &[Operation<M::Op>], budget: Budget) -> Result<Verdict, String> {
+        let recorded = Recorded::of(self.model, history, |_| "op".into())?;
+        let adapter = Adapter { model: self.model, hints: self.hints, history, positions: &recorded.positions };
+        let context = Context { budget, ..Context::default() };
+        let checked = check_with(&adapter, &recorded.history.operations(), &context);
+        let checked = checked.map_err(|error| error.to_string())?;
+        let mut text = match checked.validity {
+            Validity::Valid => "The history is linearizable".to_owned(),
+            Validity::Invalid => checked.reason.clone(),
+            Validity::Unknown => format!("Unknown: {}", checked.reason),
+        };
+        let mut events = Vec::new();
+        if let Some(Evidence::NonLinearizable(evidence)) = checked.all_evidence().next() {
+            events.push(evidence.operation);
+            if let Some(minimal) = &evidence.minimal {
+                text = format!("{text}\n\n{}", counterexample::diagram(minimal, &recorded.history));
+                events = minimal.operations.iter().map(|operation| operation.operation).collect();
+            }
+        }
+        let counterexample = events.into_iter().map(|event| recorded.positions[event as usize]).collect();
+        Ok(Verdict { full: verdict::Verdict::of(vec![checked]), text, counterexample })
+    }
+}
+
+/// The result of a check. Its `Display` gives the reason and draws the counterexample.
+#[derive(Clone)]
+#[must_use]
+pub struct Verdict {
+    full: verdict::Verdict,
+    text: String,
+    counterexample: Vec<usize>,
+}
+
+impl Verdict {
+    /// Returns whether the history is linearizable.
+    #[must_use]
+    pub fn validity(&self) -> Validity {
+        self.full.validity
+    }
+
+    /// Returns the positions in the history of a small set of operations that is not linearizable. If none was found, returns only
+    /// the first operation that cannot be linearized. Empty unless the verdict is [`Validity::Invalid`].
+    #[must_use]
+    pub fn counterexample(&self) -> &[usize] {
+        &self.counterexample
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+impl Debug for Verdict {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+/// Writes an interactive timeline of `history` and its `verdict` into `directory`, and returns the path of the HTML page.
+///
+/// # Errors
+/// Fails if a file cannot be written, or the history is empty or malformed.
+pub fn write_timeline<M: Model>(
+    directory: impl AsRef<Path>,
+    model: &M,
+    history: &[Operation<M::Op>],
+    verdict: &Verdict,
+) -> std::io::Result<PathBuf> {
+    let recorded =
+        Recorded::of(model, history, |op| model.describe_op(op).into()).map_err(std::io::Error::other)?;
+    let run = RunDescription { name: "history".to_owned(), ..RunDescription::default() };
+    let inputs = Inputs { history: &recorded.history, verdict: &verdict.full, run: &run };
+    report::write(directory.as_ref(), &inputs).map_err(std::io::Error::other)
+}
