@@ -18,10 +18,7 @@
 //!
 //! # A model of one's own
 //!
-//! `checker/examples/own_model.rs` is a worked example, fit to be copied: a state, a call with its result, a refusal in words, and
-//! [`Model::step`]. [`crate::linearizable::decide`] checks calls with intervals, [`crate::Linearizable::new`] whole histories,
-//! for which [`Model::meaning`] says what each completion means. If a call can leave more than one state behind, a set of
-//! states is the state.
+//! The crate `labrys-linearizability` (`sdk/rust`) wraps this trait in one with two methods, for models outside Labrys.
 //!
 //! The trait's optional methods are statements about the model which a search may rely on. A statement that is false
 //! makes verdicts false: the tests try them on each model of the table.
