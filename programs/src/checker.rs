@@ -72,7 +72,11 @@ struct Violation {
     operations: Vec<u64>,
 }
 
-fn check_whole(program: &Program, operations: &[Operation], budget: &Budget) -> Result<CheckVerdict, Failure> {
+fn check_whole(
+    program: &Program,
+    operations: &[Operation],
+    budget: &Budget,
+) -> Result<CheckVerdict, Failure> {
     let (mut process, _) = program.start()?;
     for batch in operations.chunks(BATCH) {
         let batch = batch.iter().map(|operation| (operation.invoke_index(), wire::members(operation, ALL)));
@@ -91,16 +95,22 @@ fn check_whole(program: &Program, operations: &[Operation], budget: &Budget) -> 
     let has_ok = operations.iter().any(|operation| operation.completion().kind() == EventKind::Ok);
     let (validity, reason) = match (violations.as_slice(), doubt) {
         ([only], _) => (Validity::Invalid, only.message.clone()),
-        ([first, rest @ ..], _) => (Validity::Invalid, format!("{} (and {} more)", first.message, rest.len())),
+        ([first, rest @ ..], _) => {
+            (Validity::Invalid, format!("{} (and {} more)", first.message, rest.len()))
+        }
         ([], Some(reason)) => (Validity::Unknown, reason),
-        ([], None) if !has_ok => (Validity::Unknown, "nothing was checked: no operation succeeded".to_owned()),
+        ([], None) if !has_ok => {
+            (Validity::Unknown, "nothing was checked: no operation succeeded".to_owned())
+        }
         ([], None) => (Validity::Valid, String::new()),
     };
     let counts = [("operations", operations.len()), ("violations", violations.len())];
     let shown = violations.into_iter().take(VIOLATIONS_SHOWN);
     Ok(CheckVerdict {
         validity,
-        evidence: shown.map(|found| Evidence::Broken { what: found.message, events: found.operations }).collect(),
+        evidence: shown
+            .map(|found| Evidence::Broken { what: found.message, events: found.operations })
+            .collect(),
         statistics: counts.map(|(name, count)| (name.to_owned(), count.into())).into(),
         ..unknown(program.name(), &reason)
     })

@@ -44,7 +44,8 @@ pub(crate) fn check(
     context: &Context<'_>,
 ) -> Result<CheckVerdict, Failure> {
     let mut model = ProgramModel::new(program, operations)?;
-    let run = |model: &ProgramModel| check_with(model, operations, context).map_err(|error| error.to_string());
+    let run =
+        |model: &ProgramModel| check_with(model, operations, context).map_err(|error| error.to_string());
     let mut verdict = run(&model)?;
     if model.has_branched.load(Ordering::Relaxed) && model.calls.iter().any(|call| call.is_read_only) {
         // A read changes no state of the program, but it can shrink a set of them.
@@ -137,7 +138,11 @@ impl<'p, 'h> ProgramModel<'p, 'h> {
     }
 
     /// Runs `ask` on a worker, unless that has failed or was never started.
-    fn with_started<T>(&self, worker: usize, ask: impl FnOnce(&mut Worker) -> Result<T, Failure>) -> Option<T> {
+    fn with_started<T>(
+        &self,
+        worker: usize,
+        ask: impl FnOnce(&mut Worker) -> Result<T, Failure>,
+    ) -> Option<T> {
         let mut slot = self.workers[worker].lock().unwrap_or_else(PoisonError::into_inner);
         let worker = slot.as_mut()?;
         worker.is_usable &= self.failure.get().is_none();
@@ -328,7 +333,8 @@ impl Worker {
         program: &Program,
         calls: impl Iterator<Item = &'c Call<'h>>,
     ) -> Result<Classified, Failure> {
-        let request = wire::operations_request(calls.map(|call| (call.operation.invoke_index(), &call.members)));
+        let request =
+            wire::operations_request(calls.map(|call| (call.operation.invoke_index(), &call.members)));
         self.usable()?.ask(request, program.timeout)
     }
 
@@ -337,7 +343,10 @@ impl Worker {
         let request = format!(r#"{{"request":"step","steps":{pairs}}}"#);
         let Stepped { states } = self.usable()?.ask(request, program.timeout)?;
         wire::expect_length("states", &states, steps.len())?;
-        Ok(states.into_iter().map(|handles| sorted(Handles::from_slice(&handles.unwrap_or_default()))).collect())
+        Ok(states
+            .into_iter()
+            .map(|handles| sorted(Handles::from_slice(&handles.unwrap_or_default())))
+            .collect())
     }
 
     fn describe(&mut self, program: &Program, subject: &str, number: u64) -> Result<Option<String>, Failure> {

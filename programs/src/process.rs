@@ -203,7 +203,11 @@ impl Process {
     }
 
     /// Writes `request` and reads one line.
-    fn exchange(&mut self, mut request: &[u8], is_over: &dyn Fn() -> bool) -> Result<Option<Vec<u8>>, String> {
+    fn exchange(
+        &mut self,
+        mut request: &[u8],
+        is_over: &dyn Fn() -> bool,
+    ) -> Result<Option<Vec<u8>>, String> {
         let mut line = Vec::new();
         loop {
             let (is_readable, is_writable) = self.wait(!request.is_empty())?;
@@ -263,5 +267,7 @@ fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<T, Failure> {
 
 fn not_an_answer(output: &[u8], why: &str) -> String {
     let quoted: String = String::from_utf8_lossy(output).trim_end().chars().take(MAX_QUOTED_CHARS).collect();
-    format!("it printed `{quoted}`, which is not one answer to the request{why}. Print logs to standard error")
+    format!(
+        "it printed `{quoted}`, which is not one answer to the request{why}. Print logs to standard error"
+    )
 }

@@ -68,7 +68,8 @@ pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
 }
 
 fn times(out: &mut String, operation: &Operation) {
-    let _ = write!(out, r#","start_ns":{},"invoked_at":{}"#, operation.invoke_time_ns(), operation.invoked_at());
+    let _ =
+        write!(out, r#","start_ns":{},"invoked_at":{}"#, operation.invoke_time_ns(), operation.invoked_at());
     // An operation with an unknown outcome may take effect after its client gave up.
     if let Completion::Ok { time_ns, .. } | Completion::Fail { time_ns, .. } = operation.completion()
         && let Some(at) = operation.completed_at()

@@ -111,7 +111,10 @@ fn apparently_pure(
             states.push(next);
         }
         if states.len() > MINIMAL_LIMIT {
-            return Err(format!("more than {MINIMAL_LIMIT} of {} operations cannot be left out", prefix.len()));
+            return Err(format!(
+                "more than {MINIMAL_LIMIT} of {} operations cannot be left out",
+                prefix.len()
+            ));
         }
     }
     let samples = &states[states.len().saturating_sub(SAMPLED_STATES)..];

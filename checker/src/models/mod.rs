@@ -35,11 +35,11 @@ pub use log::Log;
 pub use map::Map;
 pub(crate) use map::MapStep;
 pub use ordered_map::OrderedMap;
-pub use versioned_register::VersionedRegister;
 pub use register::{PRECONDITION_FAILED, Register, RegisterCall};
 pub use session_register::SessionRegister;
 pub use set::Set;
 pub(crate) use shape::{elements, unknown_function, wrong_argument, wrong_initial, wrong_result};
+pub use versioned_register::VersionedRegister;
 
 use crate::linearizable::Linearizable;
 use crate::model::ModelError;

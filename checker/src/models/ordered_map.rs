@@ -59,14 +59,18 @@ impl Keys {
             Keys::Prefix(prefix) => Box::new(store.iter().filter(move |(key, _)| {
                 prefix.is_empty() || key.as_text().is_some_and(|key| key.starts_with(prefix))
             })),
-            Keys::Range(start, end) => Box::new(store.iter().filter(move |(key, _)| (start..end).contains(key))),
+            Keys::Range(start, end) => {
+                Box::new(store.iter().filter(move |(key, _)| (start..end).contains(key)))
+            }
         }
     }
 
     fn of(operation: &Operation) -> Result<Keys, ModelError> {
         let is_list = operation.f() == "list";
         let key = operation.key().cloned();
-        let wrong = |expected| shape::wrong_field(OrderedMap::NAME, operation, expected, key.as_ref().unwrap_or(&Value::Nil));
+        let wrong = |expected| {
+            shape::wrong_field(OrderedMap::NAME, operation, expected, key.as_ref().unwrap_or(&Value::Nil))
+        };
         if let Some(end) = field(operation, "range_end") {
             return Ok(Keys::Range(key.clone().unwrap_or_default(), end.clone()));
         }
@@ -99,7 +103,9 @@ impl OrderedStep {
             OrderedStep::Read(keys, limit, found) => {
                 let mut actual = keys.entries(&store).take(*limit);
                 let mut is_next = |(key, value): &(Value, Option<Value>)| {
-                    actual.next().is_some_and(|next| next.0 == key && value.as_ref().is_none_or(|value| next.1 == value))
+                    actual.next().is_some_and(|next| {
+                        next.0 == key && value.as_ref().is_none_or(|value| next.1 == value)
+                    })
                 };
                 let fits = found.iter().all(&mut is_next) && actual.next().is_none();
                 drop(actual);
@@ -117,7 +123,10 @@ impl OrderedStep {
     fn describe(&self) -> String {
         match self {
             OrderedStep::Read(Keys::One(key), _, found) => {
-                format!("get {key} → {}", found.first().and_then(|(_, value)| value.as_ref()).unwrap_or(&Value::Nil))
+                format!(
+                    "get {key} → {}",
+                    found.first().and_then(|(_, value)| value.as_ref()).unwrap_or(&Value::Nil)
+                )
             }
             OrderedStep::Read(keys, _, found) => {
                 let entry = |(key, value): &(Value, Option<Value>)| match value {
@@ -148,7 +157,9 @@ impl OrderedMap {
     pub fn with_initial(initial: &Value) -> Result<OrderedMap, ModelChoiceError> {
         let initial = match initial {
             Value::Nil => Entries::new(),
-            Value::Map(entries) => entries.iter().map(|(key, value)| (key.clone(), in_one_form(value))).collect(),
+            Value::Map(entries) => {
+                entries.iter().map(|(key, value)| (key.clone(), in_one_form(value))).collect()
+            }
             other => return Err(shape::wrong_initial(Self::NAME, "a map", other)),
         };
         Ok(OrderedMap { initial, is_partitioned: false })
@@ -171,10 +182,14 @@ fn read(operation: &Operation, result: &Value) -> Result<OrderedStep, ModelError
         _ => None,
     };
     let found = match in_one_form(result) {
-        Value::Map(entries) => Some(entries.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect()),
+        Value::Map(entries) => {
+            Some(entries.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect())
+        }
         other => shape::elements(&other).and_then(|items| items.iter().map(entry).collect()),
     };
-    let wrong = || shape::wrong_result(OrderedMap::NAME, operation, "[[key value] …], or for `list` the keys", result);
+    let wrong = || {
+        shape::wrong_result(OrderedMap::NAME, operation, "[[key value] …], or for `list` the keys", result)
+    };
     Ok(OrderedStep::Read(keys, limit, found.ok_or_else(wrong)?))
 }
 
@@ -204,7 +219,14 @@ fn batch(operation: &Operation) -> Result<Vec<OrderedStep>, ModelError> {
             (Some("get"), _, Completion::Ok { value: result, .. }) => {
                 match result.as_sequence().and_then(|steps| steps.get(position)?.as_sequence()) {
                     Some([_, same, value]) if same == key => steps.push(OrderedStep::get(key, value)),
-                    _ => return Err(shape::wrong_result(OrderedMap::NAME, operation, "the same steps", result)),
+                    _ => {
+                        return Err(shape::wrong_result(
+                            OrderedMap::NAME,
+                            operation,
+                            "the same steps",
+                            result,
+                        ));
+                    }
                 }
             }
             (Some("get"), ..) => {}
@@ -227,7 +249,9 @@ impl Model for OrderedMap {
     }
 
     fn prepared(&self, operations: &[Operation]) -> Option<OrderedMap> {
-        let is_on_one_key = |operation: &Operation| operation.f() != "batch" && matches!(Keys::of(operation), Ok(Keys::One(_)));
+        let is_on_one_key = |operation: &Operation| {
+            operation.f() != "batch" && matches!(Keys::of(operation), Ok(Keys::One(_)))
+        };
         Some(OrderedMap { is_partitioned: operations.iter().all(is_on_one_key), ..self.clone() })
     }
 
@@ -237,8 +261,14 @@ impl Model for OrderedMap {
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<Self::Call>, ModelError> {
         let steps = match (operation.f(), operation.completion()) {
-            ("get" | "read" | "list" | "delete", Completion::Fail { error, .. }) if shape::is_text(error, "not-found") => {
-                return Ok(Meaning::Completed(vec![OrderedStep::Read(Keys::of(operation)?, usize::MAX, Vec::new())]));
+            ("get" | "read" | "list" | "delete", Completion::Fail { error, .. })
+                if shape::is_text(error, "not-found") =>
+            {
+                return Ok(Meaning::Completed(vec![OrderedStep::Read(
+                    Keys::of(operation)?,
+                    usize::MAX,
+                    Vec::new(),
+                )]));
             }
             ("get" | "read" | "list", Completion::Ok { value, .. }) => vec![read(operation, value)?],
             ("get" | "read" | "list", _) => return Ok(Meaning::Nothing),

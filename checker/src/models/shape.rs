@@ -62,7 +62,8 @@ pub(crate) fn field<'h>(operation: &Operation<'h>, name: &str) -> Option<&'h Val
 /// Returns a boolean field, which is false if it is missing.
 pub(crate) fn flag(model: &str, operation: &Operation, name: &str) -> Result<bool, ModelError> {
     let Some(value) = field(operation, name) else { return Ok(false) };
-    as_yes_or_no(value).ok_or_else(|| wrong_field(model, operation, &format!("true or false as `{name}`"), value))
+    as_yes_or_no(value)
+        .ok_or_else(|| wrong_field(model, operation, &format!("true or false as `{name}`"), value))
 }
 
 /// Reads a boolean, 0 or 1.

@@ -163,7 +163,8 @@ impl VersionedRegister {
         facts.extend(integer(operation, "if_revision")?.map(Fact::Revision));
         let matches = |etag| if is_any(etag) { Fact::Exists(true) } else { self.etag(operation, etag) };
         facts.extend(field(operation, "if_match").map(matches));
-        let differs = |etag: &Value| if is_any(etag) { Fact::Exists(false) } else { Fact::OtherEtag(etag.clone()) };
+        let differs =
+            |etag: &Value| if is_any(etag) { Fact::Exists(false) } else { Fact::OtherEtag(etag.clone()) };
         facts.extend(field(operation, "if_none_match").map(differs));
         for (name, exists) in [("if_absent", false), ("nx", false), ("if_present", true), ("xx", true)] {
             facts.extend(shape::flag(Self::NAME, operation, name)?.then_some(Fact::Exists(exists)));
@@ -185,7 +186,9 @@ impl VersionedRegister {
                 let mut facts = vec![Fact::Value(in_one_form(value))];
                 // Go programs record a zero version with the input of a read.
                 let version = shape::field_in(operation.result_fields(), "version");
-                facts.extend(version.map(|version| as_integer(operation, version)).transpose()?.map(Fact::Version));
+                facts.extend(
+                    version.map(|version| as_integer(operation, version)).transpose()?.map(Fact::Version),
+                );
                 facts.extend(self.returned(operation, "new_version")?);
                 facts
             }
@@ -195,7 +198,11 @@ impl VersionedRegister {
         Ok(Meaning::Completed(VersionedCall { f: "get", after, ..VersionedCall::default() }))
     }
 
-    fn update(&self, operation: &Operation, mut call: VersionedCall) -> Result<Meaning<VersionedCall>, ModelError> {
+    fn update(
+        &self,
+        operation: &Operation,
+        mut call: VersionedCall,
+    ) -> Result<Meaning<VersionedCall>, ModelError> {
         call.conditions.extend(self.conditions(operation)?);
         match operation.completion() {
             Completion::Info { .. } => return Ok(Meaning::Crashed(call)),
@@ -237,7 +244,8 @@ fn integer(operation: &Operation, name: &str) -> Result<Option<i64>, ModelError>
 }
 
 fn as_integer(operation: &Operation, value: &Value) -> Result<i64, ModelError> {
-    let wrong = || shape::wrong_field(VersionedRegister::NAME, operation, "an integer version or revision", value);
+    let wrong =
+        || shape::wrong_field(VersionedRegister::NAME, operation, "an integer version or revision", value);
     value.as_int().ok_or_else(wrong)
 }
 
@@ -279,7 +287,8 @@ impl Model for VersionedRegister {
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
         let write = |f, value: &Value, conditions| {
-            let call = VersionedCall { f, conditions, written: Some(in_one_form(value)), ..Default::default() };
+            let call =
+                VersionedCall { f, conditions, written: Some(in_one_form(value)), ..Default::default() };
             self.update(operation, call)
         };
         match (operation.f(), operation.value().as_sequence()) {
@@ -317,7 +326,9 @@ impl Model for VersionedRegister {
     fn describe_call(&self, call: &VersionedCall) -> String {
         let listed = |intro: &str, facts: Vec<&Fact>| match facts.as_slice() {
             [] => String::new(),
-            facts => format!(" {intro} {}", facts.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
+            facts => {
+                format!(" {intro} {}", facts.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+            }
         };
         let value = call.written.iter().filter(|value| !value.is_nil()).map(|value| format!(" {value}"));
         let result = match call.is_rejected {

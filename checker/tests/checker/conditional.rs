@@ -10,10 +10,14 @@ fn history(text: &str) -> History {
     let mut events = Vec::new();
     for (process, operation) in (0..).zip(text.split(';')) {
         let (call, result) = operation.split_once("->").unwrap_or((operation, ""));
-        let parts = |text: &str| read_value(&format!("[{text} nil nil nil]")).unwrap().as_sequence().unwrap().to_vec();
+        let parts = |text: &str| {
+            read_value(&format!("[{text} nil nil nil]")).unwrap().as_sequence().unwrap().to_vec()
+        };
         let (call, result) = (parts(call), parts(result));
         let fields = |map: &Value| match map {
-            Value::Map(entries) => entries.iter().map(|(name, value)| (name.as_text().unwrap().into(), value.clone())).collect(),
+            Value::Map(entries) => {
+                entries.iter().map(|(name, value)| (name.as_text().unwrap().into(), value.clone())).collect()
+            }
             _ => Vec::new(),
         };
         let (kind, value, error) = match &result[0] {
@@ -27,7 +31,8 @@ fn history(text: &str) -> History {
         ];
         for (kind, value, details) in ends {
             let index = events.len() as u64;
-            let event = Event::new(index, index, Process::Client(process), kind, call[0].as_text().unwrap(), value);
+            let event =
+                Event::new(index, index, Process::Client(process), kind, call[0].as_text().unwrap(), value);
             events.push(Event { key: Some(call[1].clone()).filter(|key| !key.is_nil()), details, ..event });
         }
     }
@@ -55,7 +60,11 @@ fn versions_count_the_writes_since_a_key_was_created() {
             (two, "get 0 -> 8 {:version 2}", "get 0 -> 8 {:version 1}"),
             (two, "put 0 9 {:version 2} -> nil {:version 3}", "put 0 9 {:version 2} -> nil {:version 1}"),
             (two, "put 0 9 -> nil {:new_version 3}", "put 0 9 -> nil {:new_version 2}"),
-            (two, "put 0 9 {:version 1} -> :precondition-failed", "put 0 9 {:version 2} -> :precondition-failed"),
+            (
+                two,
+                "put 0 9 {:version 1} -> :precondition-failed",
+                "put 0 9 {:version 2} -> :precondition-failed",
+            ),
             ("put 0 7; delete 0", "put 0 9 {:if_version 0}", "put 0 9 {:if_version 1}"),
             ("put 0 7 -> ?", "get 0 -> 7 {:version 1}", "get 0 -> 7 {:version 0}"),
         ],
@@ -73,7 +82,11 @@ fn etags_identify_values() {
             (two, r#"put 0 9 {:if_match "b"}"#, r#"put 0 9 {:if_match "a"}"#),
             (two, r#"delete 0 nil {:if_match "*"}"#, r#"put 0 9 {:if_none_match "*"}"#),
             (two, r#"put 0 9 {:if_none_match "a"}"#, r#"put 0 9 {:if_none_match "b"}"#),
-            (two, r#"put 0 9 {:if_match "a"} -> :precondition-failed"#, r#"put 0 9 {:if_match "b"} -> :precondition-failed"#),
+            (
+                two,
+                r#"put 0 9 {:if_match "a"} -> :precondition-failed"#,
+                r#"put 0 9 {:if_match "b"} -> :precondition-failed"#,
+            ),
             (lost, r#"put 0 9 {:if_match "b"}"#, r#"put 0 9 {:if_match "a"}"#),
             (learned, r#"get 0 -> 8 {:etag "b"}"#, r#"get 0 -> 8 {:etag "c"}"#),
         ],
@@ -118,13 +131,29 @@ fn ranges_and_batches_are_atomic() {
         &[
             (three, r#"list "a/" -> ["a/1" "a/2"]"#, r#"list "a/" -> ["a/2" "a/1"]"#),
             (three, r#"list nil nil {:limit 1} -> ["a/1"]"#, r#"list nil -> ["a/1"]"#),
-            (three, r#"get "a/" nil {:prefix true} -> {"a/2" 2 "a/1" 1}"#, r#"get "a/" nil {:prefix true} -> {"a/2" 2 "a/1" 2}"#),
-            (three, r#"get "a/2" nil {:range_end "b"} -> [["a/2" 2]]"#, r#"get "a/2" nil {:range_end "b"} -> [["a/2" 2] ["b" 3]]"#),
+            (
+                three,
+                r#"get "a/" nil {:prefix true} -> {"a/2" 2 "a/1" 1}"#,
+                r#"get "a/" nil {:prefix true} -> {"a/2" 2 "a/1" 2}"#,
+            ),
+            (
+                three,
+                r#"get "a/2" nil {:range_end "b"} -> [["a/2" 2]]"#,
+                r#"get "a/2" nil {:range_end "b"} -> [["a/2" 2] ["b" 3]]"#,
+            ),
             (three, r#"delete "a/" nil {:prefix true} -> 2"#, r#"delete "a/" nil {:prefix true} -> 3"#),
-            (&format!(r#"{three}; delete "a/" nil {{:prefix true}}"#), r#"get "b" -> 3"#, r#"get "a/1" -> 1"#),
+            (
+                &format!(r#"{three}; delete "a/" nil {{:prefix true}}"#),
+                r#"get "b" -> 3"#,
+                r#"get "a/1" -> 1"#,
+            ),
             (r#"put "a" 1; delete "a" -> true"#, r#"delete "a" -> false"#, r#"delete "a" -> 1"#),
             (batch, r#"get "y" -> 2"#, r#"get "y" -> :not-found"#),
-            (three, r#"batch nil [["delete" "b"] ["get" "b"]] -> [["delete" "b"] ["get" "b" nil]]"#, r#"batch nil [["get" "b"]] -> [["get" "b" 4]]"#),
+            (
+                three,
+                r#"batch nil [["delete" "b"] ["get" "b"]] -> [["delete" "b"] ["get" "b" nil]]"#,
+                r#"batch nil [["get" "b"]] -> [["get" "b" 4]]"#,
+            ),
         ],
     );
 }

@@ -21,7 +21,9 @@ fn register(state: &mut Json, rng: &mut Rng) -> Json {
     let op = match rng.random_range(0..4) {
         0 => json!({"f": "write", "value": new}),
         1 if *state == old => json!({"f": "cas", "value": [old, new]}),
-        1 => return json!({"f": "cas", "value": [old, new], "outcome": "fail", "error": "precondition-failed"}),
+        1 => {
+            return json!({"f": "cas", "value": [old, new], "outcome": "fail", "error": "precondition-failed"});
+        }
         _ => return json!({"f": "read", "result": state}),
     };
     *state = new.into();
@@ -45,7 +47,9 @@ fn kv(state: &mut Json, rng: &mut Rng) -> Json {
     let op;
     (op, *state) = match rng.random_range(0..7) {
         0 => (json!({"f": "put", "value": text}), text.into()),
-        1 | 2 => (json!({"f": "append", "value": text}), format!("{}{text}", state.as_str().unwrap_or("")).into()),
+        1 | 2 => {
+            (json!({"f": "append", "value": text}), format!("{}{text}", state.as_str().unwrap_or("")).into())
+        }
         3 => (json!({"f": "delete"}), Json::Null),
         _ => (json!({"f": "get", "result": state}), state.clone()),
     };
@@ -71,7 +75,8 @@ fn random_history(object: Object, key: u64, rng: &mut Rng) -> Vec<Json> {
         op["during"] = json!([at - rng.random_range(1..20), at + rng.random_range(1..20)]);
         op["key"] = key.into();
         if rng.random_ratio(1, 6) {
-            (op["outcome"], op["error"], op["result"]) = ("info".into(), "timeout".into(), op["value"].clone());
+            (op["outcome"], op["error"], op["result"]) =
+                ("info".into(), "timeout".into(), op["value"].clone());
         }
         if rng.random_ratio(1, 4) {
             state = before;

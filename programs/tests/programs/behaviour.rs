@@ -38,12 +38,16 @@ fn a_violation_has_a_minimal_counterexample_in_the_words_of_the_model() {
     let mut operations = vec![json!({"f": "write", "value": 1}), json!({"f": "write", "value": 2})];
     operations.extend(std::iter::repeat_n(json!({"f": "read", "result": 2}), 300));
     operations.push(json!({"f": "read", "result": 1}));
-    let words = "def describe(op): return f'{op.f}!{op.result}'\ndef describe_state(state): return f'<{state}>'";
-    for (more, state, steps) in
-        [("", "state = 2", ["write 1", "write 2", "read → 1"]), (words, "state = <2>", ["write!1", "write!2", "read!1"])]
-    {
+    let words =
+        "def describe(op): return f'{op.f}!{op.result}'\ndef describe_state(state): return f'<{state}>'";
+    for (more, state, steps) in [
+        ("", "state = 2", ["write 1", "write 2", "read → 1"]),
+        (words, "state = <2>", ["write!1", "write!2", "read!1"]),
+    ] {
         let verdict = python(&format!("{REGISTER}{more}"), &history(&operations)).unwrap();
-        let Some(Evidence::NonLinearizable(evidence)) = verdict.all_evidence().next() else { panic!("{verdict:?}") };
+        let Some(Evidence::NonLinearizable(evidence)) = verdict.all_evidence().next() else {
+            panic!("{verdict:?}")
+        };
         assert_eq!(evidence.state, state);
         let minimal = &evidence.minimal.as_ref().unwrap().operations;
         assert_eq!(minimal.iter().map(|op| op.description.as_str()).collect::<Vec<_>>(), steps);
@@ -71,7 +75,8 @@ fn lists_and_objects_can_be_states_and_compare_by_content() {
     let source = REGISTER.replace("op.result == state", "op.result == state == {'a': [1, [2]], 'b': 2**70}");
     let big = json!({"$integer": "1180591620717411303424"});
     let write = json!({"f": "write", "value": {"a": [1, [2]], "b": big}});
-    let read = json!({"f": "read", "result": {"$map": [["b", big], [{"$keyword": "a"}, {"$list": [1, [2]]}]]}});
+    let read =
+        json!({"f": "read", "result": {"$map": [["b", big], [{"$keyword": "a"}, {"$list": [1, [2]]}]]}});
     assert_eq!(python(&source, &history(&[write, read])).unwrap().validity, Validity::Valid);
 }
 
@@ -80,7 +85,10 @@ fn lists_and_objects_can_be_states_and_compare_by_content() {
 fn every_misbehaviour_of_a_python_model_is_an_error_that_says_where() {
     let on_read = |code: &str| REGISTER.replace("yield state", code);
     let cases: &[(String, &[&str])] = &[
-        (on_read("yield 1 / 0"), &["model.py failed on #2 (read → 1)", "line 7, in step", "ZeroDivisionError"]),
+        (
+            on_read("yield 1 / 0"),
+            &["model.py failed on #2 (read → 1)", "line 7, in step", "ZeroDivisionError"],
+        ),
         (on_read("print('hello'); yield state"), &["#2", "printed to standard output", "line 7"]),
         (on_read("yield [state]"), &["#2", "the state [1] is not hashable"]),
         (on_read("yield op['version']"), &["no field 'version'"]),
@@ -89,7 +97,10 @@ fn every_misbehaviour_of_a_python_model_is_an_error_that_says_where() {
         (on_read("import os; os._exit(0)"), &["ended without an answer (exit status: 0)"]),
         (on_read("seen.append(0); yield len(seen)") + "seen = []", &["#2", "two different answers"]),
         (on_read("yield object()"), &["states must compare by value"]),
-        ("initial = 0\ndef step(state, op): return (state, 1)".into(), &["`step` must yield, but it returned (0, 1)"]),
+        (
+            "initial = 0\ndef step(state, op): return (state, 1)".into(),
+            &["`step` must yield, but it returned (0, 1)"],
+        ),
         (format!("{REGISTER}def read_only(op): return True"), &["#0", "`step` changed the state"]),
         (format!("{REGISTER}def partition(op): return op.key"), &["#2", "no partition"]),
         (format!("{REGISTER}include = ['times']"), &["unknown variant `times`"]),
@@ -160,26 +171,33 @@ fn a_checker_yields_violations_with_their_operations() {
     assert_eq!(reads([4, 9]).validity, Validity::Valid);
     let verdict = reads([6, 9]);
     assert_eq!((verdict.checker.as_str(), verdict.validity), ("model.py", Validity::Invalid));
-    assert_eq!(verdict.evidence, [Evidence::Broken { what: "process 1 went back to 1".into(), events: vec![0, 2] }]);
+    assert_eq!(
+        verdict.evidence,
+        [Evidence::Broken { what: "process 1 went back to 1".into(), events: vec![0, 2] }]
+    );
 }
 
 #[requires("python3")]
 #[test]
 fn a_checker_that_decides_nothing_is_not_valid() {
     let failed = history(&[json!({"f": "read", "outcome": "fail"})]);
-    for (source, reason) in [(MONOTONIC, "no read"), ("def check(history): return []", "no operation succeeded")] {
+    for (source, reason) in
+        [(MONOTONIC, "no read"), ("def check(history): return []", "no operation succeeded")]
+    {
         let verdict = python(source, &failed).unwrap();
         assert_eq!(verdict.validity, Validity::Unknown);
         assert_contains(&verdict.reason, &[reason]);
     }
-    for (body, expected) in [("return False", "`check` must yield"), ("yield 3", "a message and operations")] {
+    for (body, expected) in [("return False", "`check` must yield"), ("yield 3", "a message and operations")]
+    {
         assert_contains(&python(&format!("def check(history): {body}"), &failed).unwrap_err(), &[expected]);
     }
     let ticks = AtomicU64::new(0);
     let clock = || Duration::from_secs(ticks.fetch_add(1, Ordering::Relaxed));
     let budget = Budget::unlimited().with_time_limit(&clock, Duration::from_secs(10));
     let hung = with_program("model.py", "def check(history):\n  while True: pass", |program| {
-        Ok(program.checkers().unwrap()[0].check(&write_then_read(1), &Context { budget, ..Context::default() }))
+        Ok(program.checkers().unwrap()[0]
+            .check(&write_then_read(1), &Context { budget, ..Context::default() }))
     });
     let verdict = hung.unwrap().unwrap();
     assert_eq!(verdict.validity, Validity::Unknown);

@@ -20,16 +20,23 @@ pub fn history(operations: &[Json]) -> History {
     let value = |json: &Json| serde_json::from_value::<Value>(json.clone()).unwrap();
     let mut events = Vec::new();
     for (number, op) in (0..).zip(operations) {
-        let [start, end] = serde_json::from_value(op["during"].clone()).unwrap_or([10 * number, 10 * number + 5]);
+        let [start, end] =
+            serde_json::from_value(op["during"].clone()).unwrap_or([10 * number, 10 * number + 5]);
         let outcome = EventKind::named(op["outcome"].as_str().unwrap_or("ok")).unwrap();
         let fields = op["fields"].as_object().into_iter().flatten();
         let fields: Vec<(Text, Value)> = fields.map(|(name, json)| (name.into(), value(json))).collect();
         let ends = [
             (start, EventKind::Invoke, &op["value"], Details::new(None, fields)),
-            (end, outcome, op.get("result").unwrap_or(&op["value"]), Details::new(op.get("error").map(value), vec![])),
+            (
+                end,
+                outcome,
+                op.get("result").unwrap_or(&op["value"]),
+                Details::new(op.get("error").map(value), vec![]),
+            ),
         ];
         for (time, kind, json, details) in ends {
-            let event = Event::new(0, time, Process::Client(number), kind, op["f"].as_str().unwrap(), value(json));
+            let event =
+                Event::new(0, time, Process::Client(number), kind, op["f"].as_str().unwrap(), value(json));
             events.push(Event { key: op.get("key").map(value), details, ..event });
         }
     }
@@ -41,7 +48,9 @@ pub fn history(operations: &[Json]) -> History {
 /// Returns the verdict of a program's first checker on every partition, or the error message.
 pub fn check(program: &Program, history: &History) -> Result<CheckVerdict, String> {
     let checkers = program.checkers().map_err(|error| error.to_string())?;
-    checkers[0].check(history, &Context { all: true, ..Context::default() }).map_err(|error| error.to_string())
+    checkers[0]
+        .check(history, &Context { all: true, ..Context::default() })
+        .map_err(|error| error.to_string())
 }
 
 /// Writes `source` to a file called `name`, and calls `use_it` with the loaded program.

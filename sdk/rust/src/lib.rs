@@ -180,7 +180,8 @@ impl<'m, M: Model> Checker<'m, M> {
 
     fn check_within(&self, history: &[Operation<M::Op>], budget: Budget) -> Result<Verdict, String> {
         let recorded = Recorded::of(self.model, history, |_| "op".into())?;
-        let adapter = Adapter { model: self.model, hints: self.hints, history, positions: &recorded.positions };
+        let adapter =
+            Adapter { model: self.model, hints: self.hints, history, positions: &recorded.positions };
         let context = Context { budget, ..Context::default() };
         let checked = check_with(&adapter, &recorded.history.operations(), &context);
         let checked = checked.map_err(|error| error.to_string())?;

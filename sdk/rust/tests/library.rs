@@ -69,7 +69,10 @@ fn an_unknown_operation_takes_effect_late_or_never_but_only_once() {
         let write = Operation::unknown(0, Write("x", 1), 0);
         validity(&[write, done(0, Read("x", first), 10, 20), done(0, Read("x", second), 30, 40)])
     };
-    assert_eq!([reads(0, 0), reads(0, 1), reads(1, 0)], [Validity::Valid, Validity::Valid, Validity::Invalid]);
+    assert_eq!(
+        [reads(0, 0), reads(0, 1), reads(1, 0)],
+        [Validity::Valid, Validity::Valid, Validity::Invalid]
+    );
 }
 
 #[test]
