@@ -178,8 +178,8 @@ fn results(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome], wa
 /// The table of `docs/defects.md`.
 fn markdown(files: &[&DefectFile], defective: &[Outcome], correct: &[Outcome]) -> String {
     let mut text = String::from(
-        "| defect | found | runs | simulated time until found | wall time | by | faults, nodes, operations when shrunk |\n\
-         | --- | --- | --- | --- | --- | --- | --- |\n",
+        "| defect | found | runs | simulated time to detection | found by | shrunk to (faults, nodes, operations) |\n\
+         | --- | --- | --- | --- | --- | --- |\n",
     );
     by_defect(defective).for_each(|searches| text.push_str(&row(searches)));
     let _ = write!(
@@ -225,13 +225,12 @@ fn row(searches: &[Outcome]) -> String {
         |after| format!("{}, {}, {}", after.faults, after.nodes, after.operations),
     );
     format!(
-        "| `{}` | {}/{} | {} | {} | {} | {} | {shrunk} |\n",
+        "| `{}` | {}/{} | {} | {} | {} | {shrunk} |\n",
         searches[0].task.file.name(),
         searches.iter().filter(|done| done.is_found()).count(),
         searches.len(),
         found(|done| done.searched.runs.to_string()),
         found(|done| format!("{:.1} s", done.simulated_s())),
-        found(|done| format!("{:.1} s", done.wall.as_secs_f64())),
         by.into_iter().collect::<Vec<_>>().join(", "),
     )
 }
