@@ -1,4 +1,4 @@
-# An image with Labrys, and with what faults need: see docs/ci.md.
+# An image with Labrys, and the tools that its faults need; see docs/ci.md.
 FROM docker.io/library/rust:1-trixie AS build
 WORKDIR /labrys
 COPY . .

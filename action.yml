@@ -2,13 +2,13 @@ name: Labrys
 description: Run labrys with the privileges that it needs, and keep its reports
 inputs:
   run:
-    description: "Commands for bash, e.g. `labrys test --system ./my-db`. The exit code decides the step"
+    description: "Commands for bash, e.g. `labrys test --system ./my-db`. The step fails unless they exit with 0"
     required: true
   binaries:
-    description: Directory with the programs labrys and labrys-store. Without it, the action gets and caches them
+    description: Directory with the labrys and labrys-store binaries. By default, the action downloads or builds them
     default: ""
   files:
-    description: Files and directories for the artifact, one a line
+    description: Files and directories to upload as the artifact, one per line
     default: labrys-runs
   artifact:
     description: Name of the artifact
@@ -30,7 +30,7 @@ runs:
           exit
         fi
         echo "$RUNNER_TEMP/labrys" >> "$GITHUB_PATH"
-        # Other sources are other programs.
+        # The cache key is a hash of the sources.
         cd "$GITHUB_ACTION_PATH"
         files=$(find . -type f -not -path './.git/*' -not -path './target/*' -print0 | sort -z | xargs -0 sha256sum)
         echo "key=labrys-$RUNNER_OS-$RUNNER_ARCH-$(sha256sum <<< "$files" | cut -c 1-16)" >> "$GITHUB_OUTPUT"
@@ -48,12 +48,12 @@ runs:
       shell: bash
       env:
         CARGO_TARGET_DIR: ${{ runner.temp }}/labrys-target
-        # In a script, these two are empty.
+        # These two contexts are empty inside `run`.
         REPOSITORY: ${{ github.action_repository }}
         REF: ${{ github.action_ref }}
       run: |
         mkdir -p "$RUNNER_TEMP/labrys"
-        # Only a tag has a release. Everything else is built.
+        # Download the release of a tag; build any other ref.
         archive="$GITHUB_SERVER_URL/$REPOSITORY/releases/download/$REF/labrys-linux-$(uname -m).tar.gz"
         if curl -sfL "$archive" | tar -xzC "$RUNNER_TEMP/labrys" 2> /dev/null; then
           exit
@@ -67,7 +67,7 @@ runs:
         cargo +stable build --release --locked
         cp "$CARGO_TARGET_DIR/release/labrys" "$CARGO_TARGET_DIR/release/labrys-store" "$RUNNER_TEMP/labrys"
 
-    # Before the run: after a violation, the job fails, and a cache of the whole job would not be saved.
+    # Save the cache before the run, because a violation fails the job, and failed jobs save no cache.
     - name: Save the programs
       if: inputs.binaries == '' && steps.cache.outputs.cache-hit != 'true'
       uses: actions/cache/save@v5

@@ -14,7 +14,7 @@ fn pages_below(directory: &Path, pages: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            // Decisions are dated, and stay as they were written.
+            // Decision records are historical, so their commands may be outdated.
             if !path.ends_with("decisions") && !path.ends_with("target") {
                 pages_below(&path, pages);
             }
@@ -24,7 +24,7 @@ fn pages_below(directory: &Path, pages: &mut Vec<PathBuf>) {
     }
 }
 
-/// The pages for users, and those for contributors at the top.
+/// Returns the user documentation and the top-level pages.
 fn all_pages() -> Vec<PathBuf> {
     let pages = [
         "README.md",
@@ -44,16 +44,16 @@ fn all_pages() -> Vec<PathBuf> {
 }
 
 #[test]
-fn the_program_accepts_every_command_of_the_pages() {
+fn every_documented_command_parses() {
     let directory = tempfile::tempdir().unwrap();
-    // The command line reads these files at once.
+    // Argument parsing reads these files.
     fs::write(directory.path().join("hosts.toml"), "[hosts]\nn1 = '192.168.7.11'\n").unwrap();
     let faults = "faults = [{ at-ms = 0, duration-ms = 900, kind = 'pause', target = 'leader' }]";
     fs::write(directory.path().join("plan.toml"), faults).unwrap();
     let mut commands = BTreeSet::new();
     for page in all_pages() {
         let text = fs::read_to_string(page).unwrap();
-        // Variables have no value here.
+        // Skip commands with shell variables.
         let lines = blocks(&text, "sh")
             .flat_map(str::lines)
             .filter(|line| line.starts_with("labrys ") && !line.contains('$'));
@@ -62,7 +62,7 @@ fn the_program_accepts_every_command_of_the_pages() {
     assert!(commands.len() > 50, "{commands:?}");
     let is_refused = |command: &String| {
         let mut shell = Command::new("sh");
-        // The help is printed only if the arguments before it are right.
+        // `--help` succeeds only if the preceding arguments parse.
         shell.args(["-c", &format!("{command} --help")]).current_dir(directory.path());
         finish(shell.env("PATH", path_with_labrys())).code != Some(0)
     };

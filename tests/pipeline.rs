@@ -127,7 +127,7 @@ fn each_seed_that_fails_in_the_simulator_is_a_case() {
     let result = run(directory.path(), &arguments).expect_code(INVALID).json();
     let failures = result["failures"].as_array().unwrap();
     let junit = fs::read_to_string(directory.path().join("junit.xml")).unwrap();
-    // The first has a report, and a case for each of its checkers.
+    // The first history has a report, and a test case for each checker.
     assert!(junit.contains("report  labrys-runs/labrys/"), "{junit}");
     for failure in &failures[1..] {
         let name = format!("name=\"labrys: simulation, seed {}\"", failure["seed"]);
@@ -239,7 +239,7 @@ fn the_program_accepts_every_command_of_the_page_about_pipelines() {
     let page = page();
     let code = page.split("\n```").skip(1).step_by(2).flat_map(str::lines);
     let commands = code.filter_map(|line| {
-        // In a Jenkinsfile, a command is in quotes.
+        // A Jenkinsfile quotes its commands.
         let words = line.split_whitespace().map(|word| word.trim_matches('\''));
         let mut words = words.skip_while(|word| *word != "labrys" && !word.ends_with("bin/labrys"));
         words.next()?;
@@ -252,7 +252,7 @@ fn the_program_accepts_every_command_of_the_page_about_pipelines() {
         "two for own tests, one for each kind of pipeline, and one for a container: {commands:?}"
     );
     let directory = tempfile::tempdir().unwrap();
-    // The help is printed only if the arguments before it are right.
+    // `--help` succeeds only if the preceding arguments parse.
     let try_out = |arguments: &str| run(directory.path(), &format!("{arguments} --help"));
     try_out("test --nodez 3").expect_code(USAGE);
     try_out("test --time-limit soon").expect_code(USAGE);
@@ -350,7 +350,7 @@ fn a_project_that_follows_the_page_gets_a_failed_job_until_its_bug_is_fixed() {
     fs::write(project.join("register.py"), &register).unwrap();
     job(steps).expect_code(0);
 
-    // A bug that shows only if operations overlap: a read does not write back what it returns, so a later one can return an older value.
+    // A bug that needs concurrent operations: a read skips the write-back, so a later read can return an older value.
     const WRITE_BACK: &str =
         "        for replica in self.majority():\n            await replica.put(version, value)\n";
     assert!(register.contains(WRITE_BACK), "{register}");

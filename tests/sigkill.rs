@@ -76,7 +76,7 @@ fn kill_after(victim: Victim, after: Duration, case: &str) -> bool {
 
 fn find(victim: Victim, supervisor: &Child) -> Option<String> {
     let supervisor = supervisor.id().to_string();
-    // The supervisor becomes init's parent by clone, the harness is executed again by init, and starts the nemesis.
+    // The process tree: the supervisor clones init, init re-executes the harness, and the harness starts the nemesis.
     let init = || child_of(&supervisor, "test");
     let harness = || child_of(&init()?, "test");
     match victim {

@@ -1,11 +1,11 @@
-# Five machines for the tests of the testbed `ssh`: network namespaces with an sshd each, which has processes, mounts, `/run` and the directory
-# of Labrys of its own. Run as PID 1 of namespaces that end with it, which is when its standard input ends.
+# Fake machines for the tests of the ssh testbed. Each is a network namespace with its own sshd, processes, mounts, `/run` and Labrys
+# directory. Run this as PID 1 of new namespaces; it exits, and so destroys them, when its standard input closes.
 #
 # machines.sh DIRECTORY COUNT SSHD
 set -eu
 directory=$1 count=$2 sshd=$3
 mount -t tmpfs tmpfs /run
-# Each connection would run it first, which can take half a second.
+# Sourcing .bashrc can add half a second to each connection.
 [ ! -e "$HOME/.bashrc" ] || mount --bind /dev/null "$HOME/.bashrc"
 ip link set lo up
 ip link add switch type bridge stp_state 0 forward_delay 0 mcast_snooping 0
@@ -35,7 +35,7 @@ PermitRootLogin prohibit-password
 MaxStartups 100
 LogLevel ERROR
 CONF
-    # A size that a test can fill.
+    # Small enough for a test to fill.
     ip netns exec "vm$i" unshare --mount --pid --fork --kill-child --mount-proc sh -c "
         mount -t tmpfs tmpfs /run && mkdir /run/sshd && mount -t tmpfs -o size=400m tmpfs '$directory/machine' &&
         exec '$sshd' -D -e -f '$directory/sshd$i.conf'" < /dev/null > "$directory/sshd$i.log" 2>&1 &

@@ -47,7 +47,7 @@ fn a_copy_has_the_files_of_the_system_without_its_page() {
 fn a_valid_run_of_a_system_without_terms_records_its_leader_once_and_names_the_next_step() {
     let directory = example();
     let file = directory.path().join("my-db/system.toml");
-    // The command is slow, and every second answer is missing, as if the node were paused.
+    // The command is slow and fails every other time, as on a paused node.
     let leads = "leads = ['sh', '-c', 'sleep 0.5; mkdir {data}/asked || ! rmdir {data}/asked']";
     fs::write(&file, format!("{leads}\n{}", fs::read_to_string(&file).unwrap())).unwrap();
     let test = "test --system ./my-db --nemesis none --time-limit 4s --concurrency 2 --rate 50 --seed 1";
@@ -229,7 +229,7 @@ fn an_attached_cluster_keeps_its_data_and_keeps_running() {
     fs::write(directory.path().join("hosts.toml"), format!("[hosts]\nn1 = \"127.0.0.1:{port}\"\n")).unwrap();
     let test = "test --attach hosts.toml --system my-db --time-limit 2s --seed 4";
     let mut lines = 1;
-    // The second run has the same seed, and finds what the first one has written.
+    // The second run has the same seed, so it would see the first run's data.
     for _ in 0..2 {
         run(directory.path(), test).expect_code(0);
         assert!(server.0.try_wait().unwrap().is_none(), "the server has ended");
@@ -273,7 +273,7 @@ fn redis_loses_acknowledged_writes_when_its_primary_is_cut_off() {
     assert_eq!(verdict["validity"], "invalid", "{verdict:#}");
 }
 
-/// Lines of code in a directory, without comments.
+/// Collects the lines of code below a directory, without comments.
 fn code(directory: &Path, lines: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
@@ -295,7 +295,7 @@ fn the_harness_and_the_nemesis_name_no_system() {
     }
     assert!(lines.len() > 10_000, "{} lines", lines.len());
     let names = ["etcd", "postgres", "redis", "labrys-store", "labrys_store"];
-    // Some system must be the one that is tested if none is named.
+    // The default system has to be named somewhere.
     let is_default = |line: &str| line.starts_with("const DEFAULT_SYSTEM: ");
     let named: Vec<_> = lines
         .iter()

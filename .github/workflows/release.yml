@@ -1,4 +1,4 @@
-# Makes a release of each tag `v*`: see CONTRIBUTING.md. Started by hand on a branch, it builds and tests the same files, and publishes nothing.
+# Publishes a release for each `v*` tag; see CONTRIBUTING.md. A manual run on a branch builds and tests the same files without publishing.
 name: release
 on:
   push:
@@ -30,7 +30,7 @@ jobs:
         run: |
           grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
 
-      # The crate `ring` has C code, so a C compiler for musl is needed. Static programs run with any C library: the wheel has the tags of both.
+      # The crate `ring` has C code, so it needs a musl C compiler. The binaries are static, so the wheel is tagged for both glibc and musl.
       - name: Build the wheel and its programs
         run: |
           sudo apt-get update && sudo apt-get install --yes musl-tools

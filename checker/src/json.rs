@@ -1,9 +1,8 @@
-//! [`to_json`]: a datum in a verdict.
+//! Converts values to JSON for verdicts.
 
 use labrys_history::Value;
 
-/// `value` as JSON where JSON has it, and otherwise its EDN as a string: for a person and for looking things up by, not for
-/// reading back.
+/// Converts `value` to JSON. Types that JSON lacks become strings of EDN, so the result cannot be converted back.
 pub(crate) fn to_json(value: &Value) -> serde_json::Value {
     match value {
         Value::Nil => serde_json::Value::Null,

@@ -123,8 +123,8 @@ pub struct FailpointCommands {
     pub set: CommandLine,
     /// Clears a failpoint; must be idempotent.
     pub clear: CommandLine,
-    /// Prints all failpoints as a JSON array: `[{"name":"before-sync","action":"exit","struck":0}]`. `action` is `null` if none
-    /// is set. `struck` is the hit count of the latest action, and survives clearing.
+    /// Prints all failpoints as a JSON array: `[{"name":"before-sync","action":"exit","hits":0}]`. `action` is `null` if none
+    /// is set. `hits` counts the executions of the latest action, and survives clearing.
     pub list: Verify,
     /// The failpoints from which a fault chooses.
     pub places: Vec<String>,

@@ -90,8 +90,8 @@ pub enum Effect {
     CommandChecked { command: String, before: String, after: String },
     /// A failpoint was set. Not an effect until it is hit.
     FailpointSet { failpoint: Failpoint, process: ProcessIdentity },
-    /// A failpoint was cleared after `struck` hits.
-    FailpointCleared { failpoint: Failpoint, struck: u64 },
+    /// A failpoint was cleared after it was hit `hits` times.
+    FailpointCleared { failpoint: Failpoint, hits: u64 },
     /// The process exited while the failpoint was set.
     FailpointEnded { failpoint: Failpoint, process: ProcessIdentity },
     /// The cluster reports a change of the node's role, e.g. from `voter 2` to `no member`.
@@ -144,7 +144,7 @@ impl Effect {
             | Effect::PacketsChanged { packets: times, .. }
             | Effect::MessagesAffected { messages: times }
             | Effect::DiskAffected { operations: times }
-            | Effect::FailpointCleared { struck: times, .. }
+            | Effect::FailpointCleared { hits: times, .. }
             | Effect::CpuThrottled { times, .. }
             | Effect::MemoryRefused { times, .. } => *times > 0,
             Effect::UnsyncedLost { lost, .. } => lost.bytes > 0 || lost.names > 0,
@@ -189,7 +189,7 @@ impl Observation {
                 format!("{node}: refused memory {times} times")
             }
             Effect::MemoryEnded { .. } => format!("{node} ran out of memory"),
-            Effect::FailpointCleared { failpoint, struck: times @ 1.. } => {
+            Effect::FailpointCleared { failpoint, hits: times @ 1.. } => {
                 format!("{node}: {failpoint}, {times} times")
             }
             Effect::FailpointEnded { failpoint, .. } => format!("{node} exited at failpoint {failpoint}"),

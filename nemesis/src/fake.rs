@@ -64,7 +64,7 @@ pub(crate) struct FakeState {
 #[derive(Default)]
 struct FakeFailpoint {
     action: Option<String>,
-    struck: u64,
+    hits: u64,
 }
 
 /// The machine's and the daemon's clock. Each command advances time by [`BETWEEN_COMMANDS_NS`].
@@ -165,7 +165,7 @@ impl FakeHost {
         let mut state = self.state();
         let Some(failpoint) = state.failpoints.get_mut(at) else { return };
         let Some(action) = failpoint.action.clone() else { return };
-        failpoint.struck += 1;
+        failpoint.hits += 1;
         if action == "exit" {
             state.failpoints.clear();
             drop(state);
@@ -279,14 +279,14 @@ impl Host for FakeHost {
                 daemon.ok_or_else(|| self.error(&command, "no response"))?;
                 match words {
                     ["set", at, action] => {
-                        let set = FakeFailpoint { action: Some((*action).to_owned()), struck: 0 };
+                        let set = FakeFailpoint { action: Some((*action).to_owned()), hits: 0 };
                         state.failpoints.insert((*at).to_owned(), set);
                     }
                     ["clear", at] => state.failpoints.entry((*at).to_owned()).or_default().action = None,
                     _ => {}
                 }
                 let listed = state.failpoints.iter().map(|(name, failpoint)| {
-                    serde_json::json!({ "name": name, "action": failpoint.action, "struck": failpoint.struck })
+                    serde_json::json!({ "name": name, "action": failpoint.action, "hits": failpoint.hits })
                 });
                 serde_json::Value::from_iter(listed).to_string()
             }

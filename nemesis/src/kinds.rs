@@ -176,9 +176,9 @@ impl FaultKind {
         match self.spec.generate {
             _ if window.node_count == 0 => Vec::new(),
             Generate::One(generate) => {
-                let aim = TargetChooser { nodes: window.node_count, target: self.target.as_ref() };
+                let chooser = TargetChooser { nodes: window.node_count, target: self.target.as_ref() };
                 let part = |fault| SequenceStep { offset_ms: 0, duration_ms: window.duration_ms, fault };
-                generate(rng, &aim).map(part).into_iter().collect()
+                generate(rng, &chooser).map(part).into_iter().collect()
             }
             Generate::Sequence(generate) => generate(rng, window),
         }

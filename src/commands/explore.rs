@@ -12,9 +12,11 @@ use crate::output::{print_json, write_file};
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys scenario explore                                             every state of 3 nodes up to term 3
+  labrys scenario explore                every state of 3 nodes up to term 3
   labrys scenario explore --terms 2 --restarts 1 --defect vote-not-persisted
-  labrys scenario explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count    find Figure 8 of the Raft paper
+  labrys scenario explore --terms 4 --timeouts 5 --from-leader --defect commit-prior-term-by-count
+
+The last one finds Figure 8 of the Raft paper.
 
 See docs/scenarios.md. Exit codes: 0 no violation within the bounds, 1 a violation (printed with a shortest path to it), 2 too many states.";
 

@@ -23,7 +23,7 @@ use crate::progress;
 const EXAMPLES: &str = "\
 Examples:
   labrys shrink labrys-runs/latest                          write shrunk.toml into the run directory
-  labrys shrink --seed 7 --defect quorum-off-by-one         shrink the run of `labrys sim` with these options
+  labrys shrink --seed 7 --defect quorum-off-by-one         shrink this run of `labrys sim`
   labrys shrink shrunk.toml --file smaller.toml --runs 900  shrink further
 
 A real run cannot be replayed exactly, so its faults are simulated with several seeds.

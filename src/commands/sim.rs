@@ -22,13 +22,13 @@ use crate::pipeline::Pipeline;
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys sim --seed 42                                   one run; a seed always produces the same history
+  labrys sim --seed 42                                   one deterministic run
   labrys sim --test-count 1000                           seeds 1 to 1000, until a run is invalid
   labrys sim --test-count 20 --defect quorum-off-by-one  enable a known bug";
 
 const MORE_EXAMPLES: &str = "
   labrys sim --budget 10m --seed 5000 --keep-going       as many seeds as fit into ten minutes
-  labrys sim --test-count 100000 --shard 3/10            a tenth of the seeds, on the third of ten machines
+  labrys sim --test-count 100000 --shard 3/10            the third tenth of the seeds
   labrys sim shrunk.toml                                 replay a run that `labrys shrink` wrote";
 
 #[derive(clap::Args)]

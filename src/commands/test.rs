@@ -30,14 +30,14 @@ use crate::progress;
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys test --system etcd --test-count 10         ten runs; options that you leave unset are randomized
+  labrys test --system etcd --test-count 10         ten runs, with unset options randomized
   labrys test --nemesis partition:leader,kill --time-limit 60s
   labrys test labrys-runs/latest/test.toml          repeat the last run";
 
 const MORE_EXAMPLES: &str = "
   labrys test labrys-runs/latest/test.toml --repeat 5
   labrys test --swarm false --defect follower-read  enable a known bug: the verdict is invalid
-  labrys test --budget 1h --jobs 2                  two runs at a time for an hour, until one is invalid
+  labrys test --budget 1h --jobs 2                  two runs at a time, for up to an hour
   labrys test --testbed ssh --hosts hosts.toml      run the nodes on other machines
   labrys test --attach hosts.toml --system etcd     test a cluster that is already running
   labrys test --system nats --bug kv-stale-read     reproduce a published bug

@@ -120,7 +120,7 @@ fn failpoints(fixture: &Fixture) -> Result {
     same(&format!("it is set: {report:?}"), report.failures.len(), 0)?;
     same("it has no known effect yet", report.evidence.took_effect, false)?;
     eventually("a thread pauses at the failpoint", || {
-        fixture.failpoint(1, "before-step").is_ok_and(|point| point["struck"] == 1)
+        fixture.failpoint(1, "before-step").is_ok_and(|point| point["hits"] == 1)
     })?;
     let get = ["--only", "get", "x", "--read-mode", "local"];
     same("n2 answers a client", fixture.ctl_within(1, "300", &get).is_ok(), false)?;

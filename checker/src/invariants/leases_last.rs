@@ -31,7 +31,7 @@
 //!
 //! Few systems bound how late a lease expires: a new leader may restart its TTL. Without faults, however, it must expire. A lease
 //! is *due* one TTL after its last acknowledged renewal or the last leader change. Before the first fault of a run, two reads
-//! that see its key more than [`LATE`] after it was due, and [`APART`] apart, are a violation. Two reads are required because the
+//! that see its key more than [`EXPIRY_GRACE`] after it was due, and [`MIN_READ_GAP`] apart, are a violation. Two reads are required because the
 //! whole machine may stall, and the first response afterwards can precede the leader's expiry check. An update must also have
 //! been invoked after the lease was due and have succeeded before the first read: expiry needs consensus, and a system with
 //! stalled disks may serve reads but commit nothing. A lease with an indeterminate keep-alive is not checked, because that
@@ -53,10 +53,10 @@ use crate::verdict::{CheckVerdict, Evidence};
 pub const DRIFT_PERCENT: u64 = 1;
 
 /// How long a lease may outlive its TTL in the absence of faults.
-pub const LATE: Duration = Duration::from_secs(10);
+pub const EXPIRY_GRACE: Duration = Duration::from_secs(10);
 
 /// Minimum distance between the two reads that prove a missing expiry.
-pub const APART: Duration = Duration::from_secs(2);
+pub const MIN_READ_GAP: Duration = Duration::from_secs(2);
 
 /// The checker `leases-last`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -263,7 +263,7 @@ fn missing_expiry(
     updates: &Updates,
 ) -> Option<Violation> {
     let ttl_ns = state.ttl_ns.filter(|_| !state.has_unknown_keep_alive && key.sole_lease() == Some(lease))?;
-    let apart_ns = APART.as_nanos() as u64;
+    let apart_ns = MIN_READ_GAP.as_nanos() as u64;
     let is_late = |read: &&Span| {
         let renewed = state
             .promises
@@ -273,7 +273,7 @@ fn missing_expiry(
         let leader_ns = leaders_ns[..leaders_ns.partition_point(|ns| *ns <= read.to_ns)].last().copied();
         let renewed_ns = renewed.chain(leader_ns).max().unwrap_or(u64::MAX);
         let due_ns = renewed_ns.saturating_add(ttl_ns);
-        let over_ns = due_ns.saturating_add(LATE.as_nanos() as u64);
+        let over_ns = due_ns.saturating_add(EXPIRY_GRACE.as_nanos() as u64);
         read.to_ns < trusted_until_ns && read.from_ns > over_ns && updates.any_between(due_ns, read.from_ns)
     };
     let late: Vec<&Span> = key.value_reads.iter().filter(is_late).collect();
@@ -284,7 +284,7 @@ fn missing_expiry(
         .min_by_key(|read| (read.to_ns, read.events))?;
     let what = format!(
         "the key of lease {lease} still existed more than {} s after the lease of {} ms should have ended",
-        LATE.as_secs(),
+        EXPIRY_GRACE.as_secs(),
         milliseconds(ttl_ns)
     );
     Some(Violation { what, events: first.events.into_iter().chain(second.events).collect() })

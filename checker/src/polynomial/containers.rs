@@ -74,7 +74,7 @@ pub(super) struct Container {
     pub empties: Vec<Emptiness>,
     /// Invocation rank and position of each crashed removal without a result, sorted.
     pub crashed_removals: Vec<(u32, u32)>,
-    /// The end of time.
+    /// A rank after all events.
     pub end: u32,
 }
 

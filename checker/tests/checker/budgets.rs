@@ -188,7 +188,7 @@ fn the_time_limit_holds_where_states_are_large_and_many() {
 
 /// Sequential long strings and a wrong final read: the explanation costs as much as the search.
 #[test]
-fn an_explanation_that_runs_out_of_time_says_so_and_leaves_the_verdict() {
+fn a_timeout_in_the_explanation_is_reported_and_keeps_the_verdict() {
     let pair = |value: Value| Value::vector([Value::Int(0), value]);
     let event = |index, kind, f: &str, value| Event::new(index, index, Process::Client(0), kind, f, value);
     let mut events = Vec::new();

@@ -1,4 +1,4 @@
-//! The checker `leases-last`: hand-made histories, and random ones of a store that is right or not against a naive oracle.
+//! Tests `leases-last` on handwritten histories, and on random ones against a naive oracle.
 
 use labrys_checker::invariants::LeasesLast;
 use labrys_checker::verdict::Validity::{self, Invalid, Valid};
@@ -14,7 +14,7 @@ const LEASE: i64 = 7;
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// A read: of something or not.
+    /// Success. For a read, whether the key existed.
     Ok(bool),
     Unknown,
     Fail,
@@ -24,7 +24,7 @@ enum End {
 const OK: End = End::Ok(true);
 const NIL: End = End::Ok(false);
 
-/// An operation from one millisecond to another.
+/// An operation with times in milliseconds.
 #[derive(Clone, Copy, Debug)]
 struct Op {
     f: &'static str,
@@ -64,7 +64,8 @@ impl Op {
     }
 }
 
-/// The history of these operations, each of a process of its own, and of events of others at a time in milliseconds.
+/// Builds a history with one process per operation, plus `others`: events of other processes, with times in
+/// milliseconds.
 fn history(ops: &[Op], others: &[(u64, Process, &str)]) -> History {
     let mut events: Vec<(u64, u8, Event)> = Vec::new();
     for (process, op) in (0..).zip(ops) {
@@ -90,14 +91,14 @@ fn checked(ops: &[Op]) -> Validity {
     verdict(&history(ops, &[])).validity
 }
 
-/// A lease is granted by 10 ms and a key put with it by 30 ms.
+/// Prepends a grant that completes at 10 ms and a put that completes at 30 ms.
 fn with(more: &[Op]) -> Vec<Op> {
     [&[op("grant", 0, 10, OK), op("put", 20, 30, OK)], more].concat()
 }
 
 #[test]
 fn a_key_missing_before_its_lease_ends_is_a_violation_and_one_missing_later_is_not() {
-    // Clocks may drift by one per cent: the promise holds for 990 ms after the invocation.
+    // With 1 % clock drift, the lease is guaranteed until 990 ms after the invocation.
     assert_eq!(checked(&with(&[op("read", 900, 989, NIL)])), Invalid);
     assert_eq!(checked(&with(&[op("read", 900, 990, NIL)])), Valid);
     assert_eq!(checked(&with(&[op("read", 900, 989, OK)])), Valid);
@@ -116,10 +117,10 @@ fn the_evidence_names_the_lease_and_the_read() {
 fn an_acknowledged_keep_alive_extends_the_lease_from_its_invocation_on() {
     let kept = |end| with(&[op("keep-alive", 600, 1900, end), op("read", 1500, 1580, NIL)]);
     assert_eq!(checked(&kept(OK)), Invalid);
-    // One that has no answer promises nothing.
+    // An indeterminate keep-alive guarantees nothing.
     assert_eq!(checked(&kept(End::Info)), Valid);
     assert_eq!(checked(&kept(End::Fail)), Valid);
-    // The one before the last still counts for what was seen before the last was invoked.
+    // The previous renewal still covers observations made before the last one was invoked.
     let early = [op("keep-alive", 900, 910, OK), op("read", 800, 890, NIL)];
     assert_eq!(checked(&with(&early)), Invalid);
 }
@@ -131,7 +132,7 @@ fn the_answer_that_a_lease_does_not_exist_counts_as_a_read_of_nothing() {
         assert_eq!(checked(&with(&[op(f, 400, 1500, End::Unknown)])), Valid, "{f}");
         assert_eq!(checked(&with(&[op(f, 400, 500, End::Fail)])), Valid, "{f}");
     }
-    // Of another lease nothing was promised.
+    // The guarantee does not extend to other leases.
     assert_eq!(checked(&with(&[Op { lease: 8, ..op("keep-alive", 400, 500, End::Unknown) }])), Valid);
 }
 
@@ -174,7 +175,7 @@ fn a_lease_that_never_ends_in_a_run_without_faults_is_a_violation() {
     };
     let update = |from_ms, to_ms, end| Op { lease: 8, ..op("grant", from_ms, to_ms, end) };
     let late = |first_ms, second_ms| late_with(update(1_011, 11_010, OK), first_ms, second_ms);
-    // The last renewal was answered at 10 ms, lasts a second, and is given ten more.
+    // The last renewal completed at 10 ms. It lasts one second, plus ten seconds of grace.
     assert_eq!(checked(&late(11_011, 13_022)), Invalid);
     assert_eq!(checked(&late(11_010, 13_022)), Valid, "the first is in time");
     assert_eq!(checked(&late(11_011, 13_021)), Valid, "they are too close to one another");
@@ -214,8 +215,8 @@ fn the_lease_model_checks_the_duration_of_leases_as_well() {
     assert_eq!(validities, [("linearizable", Valid), ("leases-last", Invalid)]);
 }
 
-/// A store with one lease and one key: each operation takes effect at one moment. Leases last `lasts` thousandths of their time, and up
-/// to `longer_ms` longer.
+/// Simulates a linearizable store with one lease and one key. A lease lasts `lasts` thousandths of its TTL, plus up to
+/// `longer_ms`.
 fn random_history(rng: &mut Rng, lasts: u64, longer_ms: u64) -> Vec<Op> {
     let mut moments: Vec<u64> = (0..rng.random_range(3..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
@@ -256,7 +257,7 @@ fn random_history(rng: &mut Rng, lasts: u64, longer_ms: u64) -> Vec<Op> {
     ops
 }
 
-/// The definition, word by word, of one lease and one key.
+/// A direct implementation of the definition, for one lease and one key.
 fn is_too_early(ops: &[Op]) -> bool {
     let is = |op: &Op, f: &[&str]| f.contains(&op.f);
     let may_be_revoked_by = |ms| {
@@ -281,7 +282,7 @@ fn verdicts_on_random_histories_agree_with_the_definition_and_a_correct_store_is
     for number in 0..3000 {
         let mut rng = Seed(0x1ea5e).fork_index(number).rng();
         let is_right = number % 3 == 0;
-        // A clock that runs too fast by less than what is allowed for, or a store that ends leases early.
+        // Either a fast clock within the allowed drift, or a store that expires leases early.
         let lasts = if is_right { [1000, 991][rng.random_range(0..2)] } else { rng.random_range(300..=1000) };
         let longer_ms = [0, 500][rng.random_range(0..2)];
         let ops = random_history(&mut rng, lasts, longer_ms);

@@ -1,4 +1,4 @@
-//! The checkers of what the observer and the nemesis recorded.
+//! Tests the checkers of observer and nemesis events.
 
 use labrys_checker::invariants::{
     FINAL_READS, FaultsOverlapped, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE,
@@ -38,7 +38,7 @@ fn checked(history: &History, checker: impl Checker + 'static) -> CheckVerdict {
     check(history, &CheckConfig::default().with(checker)).unwrap().checks.remove(0)
 }
 
-/// Asserts that `checker` finds one thing, says `reason` and names `events`.
+/// Asserts that `checker` reports exactly one violation, with this reason and these events.
 fn assert_broken(history: &History, checker: impl Checker + 'static, reason: &str, events: &[u64]) {
     let verdict = checked(history, checker);
     assert_eq!((verdict.validity, verdict.reason.as_str()), (Validity::Invalid, reason));
@@ -92,7 +92,7 @@ fn an_unexpected_exit_of_a_node_is_a_violation() {
 }
 
 #[test]
-fn a_crash_is_reported_with_the_line_of_the_log_that_says_why() {
+fn a_crash_is_reported_with_its_cause_from_the_log() {
     for (log, said) in [
         (
             &["fatal: no leader yet", "Segmentation fault", "rax 0x7e01a0", "#0 sig_fatal+1"][..],
@@ -148,7 +148,7 @@ fn several_violations_are_counted_and_the_first_is_reported() {
 }
 
 #[test]
-fn without_events_of_the_observer_the_invariants_are_valid_and_say_that_they_saw_none() {
+fn invariants_pass_with_zero_events_if_nothing_was_observed() {
     let checkers = [ONE_LEADER_PER_TERM, REPLICAS_AGREE, NO_CRASHES, NODE_INVARIANTS];
     let config = checkers.into_iter().fold(CheckConfig::default(), CheckConfig::with);
     let verdict = check(&observed([("weather", Value::Nil)]), &config).unwrap();
@@ -167,16 +167,16 @@ fn an_event_that_breaks_the_convention_is_an_error_and_no_violation() {
     );
 }
 
-/// A history of one write from 100 to 200, which stays open if `is_open`, with a fault that is applied and undone.
+/// Builds a history with one fault and one write from 100 to 200. With `is_open`, the write never completes.
 fn with_fault(apply_ns: u64, undo_ns: Option<u64>, is_open: bool) -> History {
     with_effect(apply_ns, undo_ns, is_open, None)
 }
 
-/// The same; the ends of applying and of undoing may say whether the fault took effect.
-fn with_effect(apply_ns: u64, undo_ns: Option<u64>, is_open: bool, says: Option<[bool; 2]>) -> History {
+/// Like [`with_fault`]. `reported` gives the `took_effect` fields of the apply and of the undo.
+fn with_effect(apply_ns: u64, undo_ns: Option<u64>, is_open: bool, reported: Option<[bool; 2]>) -> History {
     let client = |time, kind| Event::new(0, time, Process::Client(0), kind, "write", Value::Int(1));
     let fault = |time, action: &str, phase: &str| {
-        let took_effect = says.filter(|_| phase == "complete").map(|[at_apply, at_undo]| {
+        let took_effect = reported.filter(|_| phase == "complete").map(|[at_apply, at_undo]| {
             ("took_effect", Value::Bool(if action == "apply" { at_apply } else { at_undo }))
         });
         let fields = [("fault", Value::Int(7)), ("action", action.into()), ("phase", phase.into())];
@@ -216,7 +216,7 @@ fn faults_without_concurrent_operations_make_a_run_unknown() {
 }
 
 #[test]
-fn faults_that_were_asked_for_and_never_applied_make_a_run_unknown() {
+fn requested_faults_that_were_never_applied_make_a_run_unknown() {
     let verdict = checked(&History::default(), FaultsOverlapped { requested: true });
     assert_eq!(verdict.validity, Validity::Unknown);
     assert_eq!(verdict.reason, "faults were requested, but none was applied");
@@ -224,14 +224,14 @@ fn faults_that_were_asked_for_and_never_applied_make_a_run_unknown() {
 
 #[test]
 fn only_faults_with_an_effect_count_and_a_partition_reports_its_effect_when_undone() {
-    for (undo_ns, says, expected) in [
+    for (undo_ns, reported, expected) in [
         (Some(160), [false, false], Validity::Unknown),
         (Some(160), [false, true], Validity::Valid),
         (Some(160), [true, false], Validity::Valid),
         (None, [false, true], Validity::Unknown),
         (None, [true, true], Validity::Valid),
     ] {
-        let history = with_effect(150, undo_ns, false, Some(says));
+        let history = with_effect(150, undo_ns, false, Some(reported));
         let verdict = checked(&history, FaultsOverlapped { requested: true });
         assert_eq!(verdict.validity, expected, "{history:?}");
         assert_eq!(checked(&history, FaultsOverlapped { requested: false }).validity, Validity::Valid);
@@ -245,15 +245,15 @@ fn only_faults_with_an_effect_count_and_a_partition_reports_its_effect_when_undo
 #[test]
 fn a_fault_that_could_not_be_applied_does_not_count() {
     let history = with_fault(150, Some(160), false);
-    let spoilt = history.events().iter().cloned().map(|event| {
+    let failed = history.events().iter().cloned().map(|event| {
         let is_applied = event.value.get("phase").and_then(Value::as_text) == Some("complete");
         event.with_error(is_applied.then(|| Value::from("no such rule")))
     });
-    let verdict = checked(&History::from_validated(spoilt.collect()), FaultsOverlapped { requested: true });
+    let verdict = checked(&History::from_validated(failed.collect()), FaultsOverlapped { requested: true });
     assert_eq!((verdict.validity, &verdict.statistics["faults"]), (Validity::Unknown, &0.into()));
 }
 
-/// Writes of keys 1 and 2, the beginning of the final reads, and reads of these keys that end so.
+/// Builds a history that writes keys 1 and 2, followed by final reads with the outcomes `ends`.
 fn with_final_reads(recovered: bool, ends: [EventKind; 2]) -> History {
     let mut events: Vec<Event> = Vec::new();
     let mut add = |process: Process, kind, f: &str, key: Option<i64>, value: Value| {

@@ -1,4 +1,4 @@
-//! Counting, and runs that exercised nothing.
+//! Tests operation counts, and the detection of runs that exercised nothing.
 
 use labrys_checker::invariants::seconds_with_success;
 use labrys_checker::statistics::Statistics;
@@ -25,13 +25,14 @@ fn noted(second: u64, process: Process, f: &str, fields: [(&str, Value); 2]) -> 
     Event::new(0, second * SECOND_NS, process, EventKind::Info, f, Value::fields(fields))
 }
 
-/// The harness sees the system recover in that second.
+/// Returns the observer's recovery event at `second`.
 fn recovery(second: u64) -> Event {
     let fields = [("recovered", Value::Bool(true)), ("what", Value::from("recovered"))];
     noted(second, Process::observer(), "recovery", fields)
 }
 
-/// In each second a read and a `cas`. The reads of the first seconds succeed, after three seconds each; the others time out. Each `cas` fails.
+/// Returns one read and one failing `cas` per second. The first `successful` reads succeed after three seconds; the
+/// others time out.
 fn operations(seconds: u64, successful: u64) -> Vec<Event> {
     let mut events = Vec::new();
     for second in 0..seconds {

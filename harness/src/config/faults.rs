@@ -67,11 +67,11 @@ pub(super) fn check_interval(option: &'static str, interval: Duration) -> Result
 pub enum InboundCut {
     /// No such check
     None,
-    /// The leader, whose heartbeats prevent an election: the others must elect another leader
+    /// The leader, whose heartbeats suppress elections; the others must replace it
     Leader,
-    /// A follower, which starts one election after the other: the others must keep their leader
+    /// A follower, which campaigns repeatedly; the others must keep their leader
     Follower,
-    /// A follower, which is then removed from the members and does not learn of it: the others must keep their leader
+    /// A follower that is then removed without learning of it; the others must keep their leader
     Removed,
 }
 

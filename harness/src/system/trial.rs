@@ -146,7 +146,7 @@ impl<'a> Trial<'a> {
             }
         }
         match stale.is_empty() {
-            true => works("a write through n1 was read through every node"),
+            true => works("every node returned a value written through n1"),
             false => limited(format!(
                 "stale reads after a write of 7 ({}). If this system allows stale reads, linearizability tests will be invalid",
                 stale.join(", ")

@@ -20,39 +20,39 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "application",
         "nodes take snapshots, compact and defragment (real nodes only)",
-        |rng, aim| {
+        |rng, chooser| {
             let name = NodeCommandName::STANDARD.choose(rng)?.clone();
-            application(name, rng, aim)
+            application(name, rng, chooser)
         },
     ),
-    KindSpec::new("application-snapshot", "nodes take a snapshot (real nodes only)", |rng, aim| {
-        application(NodeCommandName::Snapshot, rng, aim)
+    KindSpec::new("application-snapshot", "nodes take a snapshot (real nodes only)", |rng, chooser| {
+        application(NodeCommandName::Snapshot, rng, chooser)
     }),
     KindSpec::new(
         "application-compact",
         "nodes compact their old revisions (real nodes only)",
-        |rng, aim| application(NodeCommandName::Compact, rng, aim),
+        |rng, chooser| application(NodeCommandName::Compact, rng, chooser),
     ),
     KindSpec::new(
         "application-defrag",
         "nodes take a snapshot and drop the log before it (real nodes only)",
-        |rng, aim| application(NodeCommandName::Defrag, rng, aim),
+        |rng, chooser| application(NodeCommandName::Defrag, rng, chooser),
     ),
     KindSpec::new(
         "application-command",
         "your own commands: the table `commands` of a campaign file (real nodes only)",
-        |rng, aim| application(NodeCommandName::AnyCommand, rng, aim),
+        |rng, chooser| application(NodeCommandName::AnyCommand, rng, chooser),
     ),
     KindSpec::new(
         "application-failpoint",
         "processes pause, fail or exit at failpoints (real nodes only)",
-        |rng, aim| application(NodeCommandName::AnyFailpoint, rng, aim),
+        |rng, chooser| application(NodeCommandName::AnyFailpoint, rng, chooser),
     ),
 ];
 
 /// Compaction is replicated, so one node suffices.
-fn application(command: NodeCommandName, rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
-    let target = if command == NodeCommandName::Compact { aim.or(Target::One) } else { aim.any(rng)? };
+fn application(command: NodeCommandName, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    let target = if command == NodeCommandName::Compact { chooser.or(Target::One) } else { chooser.any(rng)? };
     Some(Fault::Application { target, command })
 }
 

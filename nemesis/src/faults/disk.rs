@@ -91,20 +91,20 @@ impl fmt::Display for DiskFault {
 
 pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("disk", "disks are slow or full, or a sync fails", any_disk),
-    KindSpec::new("disk-slow", "syncs take 5 to 300 ms longer", |rng, aim| {
+    KindSpec::new("disk-slow", "syncs take 5 to 300 ms longer", |rng, chooser| {
         let fault = DiskFault::SlowSyncMs(rng.random_range(5..=300));
-        disk(aim.any(rng)?, fault)
+        disk(chooser.any(rng)?, fault)
     }),
-    KindSpec::new("disk-full", "the disks of a minority are full", |_, aim| {
-        disk(aim.or_minority(), DiskFault::Full)
+    KindSpec::new("disk-full", "the disks of a minority are full", |_, chooser| {
+        disk(chooser.or_minority(), DiskFault::Full)
     }),
     KindSpec::new(
         "disk-sync-fails",
         "one sync fails on each node of a minority; later syncs succeed",
-        |_, aim| disk(aim.or_minority(), DiskFault::SyncFails),
+        |_, chooser| disk(chooser.or_minority(), DiskFault::SyncFails),
     ),
-    KindSpec::new("disk-errors", "writes or syncs fail on a minority", |rng, aim| {
-        disk(aim.or_minority(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
+    KindSpec::new("disk-errors", "writes or syncs fail on a minority", |rng, chooser| {
+        disk(chooser.or_minority(), *[DiskFault::WritesFail, DiskFault::SyncsFail].choose(rng)?)
     }),
     KindSpec::sequence(
         "disk-error-power-cut",
@@ -114,37 +114,37 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "disk-read-errors",
         "one read or all reads fail on a minority (not in the simulator)",
-        |rng, aim| disk(aim.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?),
+        |rng, chooser| disk(chooser.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?),
     ),
     KindSpec::new(
         "disk-bit-flip",
         "a bit of one node's disk is flipped; never on a majority in one run",
-        |_, aim| disk(aim.or(Target::One), DiskFault::FlipBit),
+        |_, chooser| disk(chooser.or(Target::One), DiskFault::FlipBit),
     )
     .with_stream("disk-rot"),
     KindSpec::new(
         "disk-corruption",
         "bits are flipped, chunks stale or swapped on one node's disk; never on a majority in one run",
-        |rng, aim| {
+        |rng, chooser| {
             let faults = [DiskFault::FlipBit, DiskFault::StaleChunk, DiskFault::SwapChunks];
-            disk(aim.or(Target::One), *faults.choose(rng)?)
+            disk(chooser.or(Target::One), *faults.choose(rng)?)
         },
     )
     .with_stream("disk-decay"),
     KindSpec::new(
         "disk-truncate",
         "a file of one node is truncated: even a correct store may fail; never on a majority in one run",
-        |_, aim| disk(aim.or(Target::One), DiskFault::Truncate),
+        |_, chooser| disk(chooser.or(Target::One), DiskFault::Truncate),
     ),
 ];
 
-fn any_disk(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
+fn any_disk(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     let fault = match rng.random_range(0..3) {
         0 => DiskFault::SlowSyncMs(rng.random_range(5..=300)),
         1 => DiskFault::Full,
         _ => DiskFault::SyncFails,
     };
-    disk(aim.or_minority(), fault)
+    disk(chooser.or_minority(), fault)
 }
 
 fn disk(target: Target, fault: DiskFault) -> Option<Fault> {

@@ -23,7 +23,7 @@ pub(super) struct Failpoints;
 struct FailpointStatus {
     name: String,
     action: Option<String>,
-    struck: u64,
+    hits: u64,
 }
 
 impl Injector for Failpoints {
@@ -49,7 +49,7 @@ impl Injector for Failpoints {
     fn verify(&self, node: &Node<'_>) -> StepResult {
         let Some(process) = armed_process(node) else { return Ok(()) };
         match listed(node) {
-            Ok(FailpointStatus { action: None, struck: 0, .. }) => {
+            Ok(FailpointStatus { action: None, hits: 0, .. }) => {
                 return Err("the daemon does not list the failpoint as set".into());
             }
             // A slow daemon may have set it anyway; the hit counter will show that.
@@ -72,8 +72,8 @@ impl Injector for Failpoints {
                 return Err(PAUSED.into());
             }
             match clear(node) {
-                Ok(struck) if process == Some(living) => {
-                    node.record_once(Effect::FailpointCleared { failpoint: known(node)?.0.clone(), struck });
+                Ok(hits) if process == Some(living) => {
+                    node.record_once(Effect::FailpointCleared { failpoint: known(node)?.0.clone(), hits });
                 }
                 Err(error) if !is_exiting(node, living)? => return Err(error),
                 _ => {}
@@ -164,5 +164,5 @@ fn listed(node: &Node<'_>) -> Result<FailpointStatus, StepError> {
 fn clear(node: &Node<'_>) -> Result<u64, StepError> {
     let (failpoint, commands) = known(node)?;
     run(node.host, &commands.clear.filled(&values(failpoint)))?;
-    Ok(listed(node)?.struck)
+    Ok(listed(node)?.hits)
 }

@@ -13,8 +13,8 @@ use crate::kinds::KindSpec;
 use crate::sequences::{crash_loop, kills_in_election, rolling_restart};
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("kill", "processes are killed (SIGKILL) and restarted", |rng, aim| {
-        Some(Fault::Kill { target: aim.any(rng)? })
+    KindSpec::new("kill", "processes are killed (SIGKILL) and restarted", |rng, chooser| {
+        Some(Fault::Kill { target: chooser.any(rng)? })
     }),
     KindSpec::sequence("kill-rolling", "every node is killed and restarted in turn", rolling_restart),
     KindSpec::sequence(

@@ -209,24 +209,24 @@ impl<On: Stage> Fault<On> {
     ///
     /// # Errors
     /// Returns the cut of a partition, which has links instead of a target.
-    pub fn aimed<To: Stage>(self, aim: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
+    pub fn aimed<To: Stage>(self, chooser: impl FnOnce(On) -> To) -> Result<Fault<To>, On::Cut> {
         Ok(match self {
             Fault::Partition(cut) => return Err(cut),
-            Fault::Pause { target } => Fault::Pause { target: aim(target) },
-            Fault::Kill { target } => Fault::Kill { target: aim(target) },
-            Fault::PowerCut { target, loss } => Fault::PowerCut { target: aim(target), loss },
-            Fault::Network { target, fault } => Fault::Network { target: aim(target), fault },
-            Fault::Clock { target, change } => Fault::Clock { target: aim(target), change },
-            Fault::Disk { target, fault } => Fault::Disk { target: aim(target), fault },
-            Fault::Application { target, command } => Fault::Application { target: aim(target), command },
-            Fault::Membership { target, change } => Fault::Membership { target: aim(target), change },
-            Fault::Resource { target, fault } => Fault::Resource { target: aim(target), fault },
-            Fault::Restart { target, data } => Fault::Restart { target: aim(target), data },
+            Fault::Pause { target } => Fault::Pause { target: chooser(target) },
+            Fault::Kill { target } => Fault::Kill { target: chooser(target) },
+            Fault::PowerCut { target, loss } => Fault::PowerCut { target: chooser(target), loss },
+            Fault::Network { target, fault } => Fault::Network { target: chooser(target), fault },
+            Fault::Clock { target, change } => Fault::Clock { target: chooser(target), change },
+            Fault::Disk { target, fault } => Fault::Disk { target: chooser(target), fault },
+            Fault::Application { target, command } => Fault::Application { target: chooser(target), command },
+            Fault::Membership { target, change } => Fault::Membership { target: chooser(target), change },
+            Fault::Resource { target, fault } => Fault::Resource { target: chooser(target), fault },
+            Fault::Restart { target, data } => Fault::Restart { target: chooser(target), data },
         })
     }
 
     /// Returns the target; `None` for a partition.
-    fn aim(&self) -> Option<&On> {
+    fn chooser(&self) -> Option<&On> {
         match self {
             Fault::Partition(_) => None,
             Fault::Pause { target }
@@ -253,7 +253,7 @@ impl Fault {
     pub fn target(&self) -> Option<&Target> {
         match self {
             Fault::Partition(cut) => cut.shape.target(),
-            fault => fault.aim(),
+            fault => fault.chooser(),
         }
     }
 
@@ -287,7 +287,7 @@ impl Fault<Nodes> {
     pub fn nodes(&self) -> Vec<&str> {
         let mut nodes: Vec<&str> = match self {
             Fault::Partition(cut) => cut.links.iter().map(|link| link.to.as_str()).collect(),
-            fault => fault.aim().into_iter().flatten().map(String::as_str).collect(),
+            fault => fault.chooser().into_iter().flatten().map(String::as_str).collect(),
         };
         nodes.sort_unstable();
         nodes.dedup();

@@ -109,40 +109,40 @@ impl fmt::Display for LinkFault {
 
 pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("network", "messages are delayed, lost, duplicated or reordered", any_network),
-    KindSpec::new("network-loss", "1 to 30 % of messages are lost", |rng, aim| {
+    KindSpec::new("network-loss", "1 to 30 % of messages are lost", |rng, chooser| {
         let loss_permille = rng.random_range(10..=300);
-        network(LinkFault { loss_permille, ..LinkFault::default() }, rng, aim)
+        network(LinkFault { loss_permille, ..LinkFault::default() }, rng, chooser)
     }),
-    KindSpec::new("network-delay", "messages are delayed by 5 to 500 ms", |rng, aim| {
+    KindSpec::new("network-delay", "messages are delayed by 5 to 500 ms", |rng, chooser| {
         // Half of the delays are short enough for most clusters to keep their leader.
         let range_ms = if rng.random() { 5..=50 } else { 50..=500 };
         let delay_ms = rng.random_range(range_ms);
-        network(LinkFault { delay_ms, ..LinkFault::default() }, rng, aim)
+        network(LinkFault { delay_ms, ..LinkFault::default() }, rng, chooser)
     }),
-    KindSpec::new("network-duplicate", "1 to 30 % of messages are duplicated", |rng, aim| {
+    KindSpec::new("network-duplicate", "1 to 30 % of messages are duplicated", |rng, chooser| {
         let duplicate_permille = rng.random_range(10..=300);
-        network(LinkFault { duplicate_permille, ..LinkFault::default() }, rng, aim)
+        network(LinkFault { duplicate_permille, ..LinkFault::default() }, rng, chooser)
     }),
-    KindSpec::new("network-reorder", "1 to 50 % of messages are reordered", |rng, aim| {
+    KindSpec::new("network-reorder", "1 to 50 % of messages are reordered", |rng, chooser| {
         let reorder_permille = rng.random_range(10..=500);
-        network(LinkFault { reorder_permille, ..LinkFault::default() }, rng, aim)
+        network(LinkFault { reorder_permille, ..LinkFault::default() }, rng, chooser)
     }),
-    KindSpec::new("network-corrupt", "1 to 30 % of packets have a flipped bit", |rng, aim| {
+    KindSpec::new("network-corrupt", "1 to 30 % of packets have a flipped bit", |rng, chooser| {
         let corrupt_permille = rng.random_range(10..=300);
-        network(LinkFault { corrupt_permille, ..LinkFault::default() }, rng, aim)
+        network(LinkFault { corrupt_permille, ..LinkFault::default() }, rng, chooser)
     }),
-    KindSpec::new("network-reset", "0.2 to 5 % of packets cause a connection reset", |rng, aim| {
+    KindSpec::new("network-reset", "0.2 to 5 % of packets cause a connection reset", |rng, chooser| {
         let reset_permille = rng.random_range(2..=50);
-        network(LinkFault { reset_permille, ..LinkFault::default() }, rng, aim)
+        network(LinkFault { reset_permille, ..LinkFault::default() }, rng, chooser)
     }),
-    KindSpec::new("network-bandwidth", "64 to 2,048 kbit/s to each node", |rng, aim| {
+    KindSpec::new("network-bandwidth", "64 to 2,048 kbit/s to each node", |rng, chooser| {
         let bandwidth_kbit = rng.random_range(64..=2_048);
-        network(LinkFault { bandwidth_kbit, ..LinkFault::default() }, rng, aim)
+        network(LinkFault { bandwidth_kbit, ..LinkFault::default() }, rng, chooser)
     }),
 ];
 
-fn any_network(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
-    let target = aim.any(rng)?;
+fn any_network(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    let target = chooser.any(rng)?;
     let mut fault = LinkFault::default();
     // One effect is certain, and each of the others has probability 1/4.
     let first = rng.random_range(0..4);
@@ -160,13 +160,13 @@ fn any_network(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
     if kinds[3] {
         fault.delay_ms = rng.random_range(5..=500);
     }
-    (aim.nodes > 1).then_some(Fault::Network { target, fault })
+    (chooser.nodes > 1).then_some(Fault::Network { target, fault })
 }
 
 /// Returns `None` for a single node, which has no peers.
-fn network(fault: LinkFault, rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
-    let target = aim.any(rng)?;
-    (aim.nodes > 1).then_some(Fault::Network { target, fault })
+fn network(fault: LinkFault, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    let target = chooser.any(rng)?;
+    (chooser.nodes > 1).then_some(Fault::Network { target, fault })
 }
 
 /// Returns the receivers of the affected links: all nodes, if the fault has a target.

@@ -154,58 +154,58 @@ impl PartitionShape {
 
 pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("partition", "partitions of a random shape", any_partition),
-    KindSpec::new("partition-halves", "two random halves", |_, aim| cut(PartitionShape::Halves, aim)),
-    KindSpec::new("partition-bridge", "two halves that share one node", |_, aim| {
-        cut(PartitionShape::Bridge, aim)
+    KindSpec::new("partition-halves", "two random halves", |_, chooser| cut(PartitionShape::Halves, chooser)),
+    KindSpec::new("partition-bridge", "two halves that share one node", |_, chooser| {
+        cut(PartitionShape::Bridge, chooser)
     }),
-    KindSpec::new("partition-ring", "every node sees a different majority", |_, aim| {
-        cut(PartitionShape::MajoritiesRing, aim)
+    KindSpec::new("partition-ring", "every node sees a different majority", |_, chooser| {
+        cut(PartitionShape::MajoritiesRing, chooser)
     }),
-    KindSpec::new("partition-one-way", "one random side receives nothing from the other", |_, aim| {
-        cut(PartitionShape::OneWay, aim)
+    KindSpec::new("partition-one-way", "one random side receives nothing from the other", |_, chooser| {
+        cut(PartitionShape::OneWay, chooser)
     }),
     KindSpec::new(
         "partition-minority-third",
         "less than a third of the nodes are isolated from the rest",
-        |_, aim| cut(PartitionShape::MinorityThird, aim),
+        |_, chooser| cut(PartitionShape::MinorityThird, chooser),
     ),
     KindSpec::new(
         "partition-leader-minority",
         "the leader and a minority are isolated from the majority",
-        |_, aim| cut(PartitionShape::LeaderMinority, aim),
+        |_, chooser| cut(PartitionShape::LeaderMinority, chooser),
     ),
     KindSpec::new(
         "partition-inbound",
         "nodes receive nothing from the others, but can send to them",
-        |rng, aim| cut(PartitionShape::Inbound(aim.any(rng)?), aim),
+        |rng, chooser| cut(PartitionShape::Inbound(chooser.any(rng)?), chooser),
     )
     .with_stream("partition-deaf"),
     KindSpec::new(
         "partition-inbound-data",
         "nodes receive no data, but TCP acknowledgements pass",
-        |rng, aim| cut(PartitionShape::InboundData(aim.any(rng)?), aim),
+        |rng, chooser| cut(PartitionShape::InboundData(chooser.any(rng)?), chooser),
     )
     .with_stream("partition-muffled"),
     KindSpec::new(
         "partition-outbound",
         "nodes receive from the others, but cannot send to them",
-        |rng, aim| cut(PartitionShape::Outbound(aim.any(rng)?), aim),
+        |rng, chooser| cut(PartitionShape::Outbound(chooser.any(rng)?), chooser),
     )
     .with_stream("partition-mute"),
     KindSpec::new(
         "partition-client-requests",
         "client requests to some nodes are lost (not over ssh)",
-        |rng, aim| Some(Fault::partition(PartitionShape::ClientRequests(aim.any(rng)?))),
+        |rng, chooser| Some(Fault::partition(PartitionShape::ClientRequests(chooser.any(rng)?))),
     ),
     KindSpec::new(
         "partition-client-replies",
         "replies to clients are lost; the requests take effect (not over ssh)",
-        |rng, aim| Some(Fault::partition(PartitionShape::ClientReplies(aim.any(rng)?))),
+        |rng, chooser| Some(Fault::partition(PartitionShape::ClientReplies(chooser.any(rng)?))),
     ),
     KindSpec::new(
         "partition-client-links",
         "clients and some nodes receive nothing from each other (not over ssh)",
-        |rng, aim| Some(Fault::partition(PartitionShape::ClientLinks(aim.any(rng)?))),
+        |rng, chooser| Some(Fault::partition(PartitionShape::ClientLinks(chooser.any(rng)?))),
     ),
     KindSpec::sequence(
         "partition-swizzle",
@@ -229,21 +229,21 @@ fn shapes(nodes: usize) -> &'static [PartitionShape] {
     }
 }
 
-fn any_partition(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
-    let shape = match aim.target {
-        None => shapes(aim.nodes).choose(rng)?.clone(),
+fn any_partition(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    let shape = match chooser.target {
+        None => shapes(chooser.nodes).choose(rng)?.clone(),
         // These shapes draw fewer random numbers than `Apart`; changing them would change the faults of existing seeds.
         Some(Target::One) => PartitionShape::One,
         Some(Target::Minority) => PartitionShape::MajorityMinority,
         Some(Target::Leader) => PartitionShape::Leader,
         Some(target) => PartitionShape::Apart(target.clone()),
     };
-    cut(shape, aim)
+    cut(shape, chooser)
 }
 
 /// Returns `None` for a single node, which has no links.
-fn cut(shape: PartitionShape, aim: &TargetChooser<'_>) -> Option<Fault> {
-    (aim.nodes > 1).then_some(Fault::partition(shape))
+fn cut(shape: PartitionShape, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    (chooser.nodes > 1).then_some(Fault::partition(shape))
 }
 
 pub(super) fn rules(node: &Node<'_>, cut: &Cut) -> Result<Vec<RuleSpec>, StepError> {

@@ -19,8 +19,8 @@ use crate::kinds::KindSpec;
 use crate::sequences;
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("pause", "processes are paused (SIGSTOP) and resumed", |rng, aim| {
-        Some(Fault::Pause { target: aim.any(rng)? })
+    KindSpec::new("pause", "processes are paused (SIGSTOP) and resumed", |rng, chooser| {
+        Some(Fault::Pause { target: chooser.any(rng)? })
     }),
     KindSpec::sequence(
         "pause-partitioned",

@@ -48,16 +48,16 @@ impl fmt::Display for PowerLoss {
 }
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("power-cut", "nodes lose power and a random part of their unsynced data", |rng, aim| {
-        power_cut(PowerLoss::Reordered, rng, aim)
+    KindSpec::new("power-cut", "nodes lose power and a random part of their unsynced data", |rng, chooser| {
+        power_cut(PowerLoss::Reordered, rng, chooser)
     }),
     KindSpec::new(
         "power-cut-torn",
         "nodes lose power; a prefix of their unsynced data survives",
-        |rng, aim| power_cut(PowerLoss::Torn, rng, aim),
+        |rng, chooser| power_cut(PowerLoss::Torn, rng, chooser),
     ),
-    KindSpec::new("power-cut-plain", "nodes lose power and all unsynced data", |rng, aim| {
-        power_cut(PowerLoss::Everything, rng, aim)
+    KindSpec::new("power-cut-plain", "nodes lose power and all unsynced data", |rng, chooser| {
+        power_cut(PowerLoss::Everything, rng, chooser)
     }),
     KindSpec::sequence(
         "power-cut-syncing",
@@ -76,8 +76,8 @@ pub(super) const KINDS: &[KindSpec] = &[
     ),
 ];
 
-fn power_cut(loss: PowerLoss, rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
-    Some(Fault::PowerCut { target: aim.any(rng)?, loss })
+fn power_cut(loss: PowerLoss, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    Some(Fault::PowerCut { target: chooser.any(rng)?, loss })
 }
 
 pub(super) struct PowerCut;

@@ -54,13 +54,13 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "restart-empty",
         "one node restarts without its data: even a correct store may fail; never a majority in one run (real nodes only)",
-        |_, aim| Some(Fault::Restart { target: aim.or(Target::One), data: RestartData::Empty }),
+        |_, chooser| Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Empty }),
     )
     .with_stream("restart-wiped"),
     KindSpec::new(
         "restart-stale",
         "one node restarts on old data: even a correct store may fail; never a majority in one run (real nodes only)",
-        |_, aim| Some(Fault::Restart { target: aim.or(Target::One), data: RestartData::Stale }),
+        |_, chooser| Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Stale }),
     )
     .with_stream("restart-old"),
 ];

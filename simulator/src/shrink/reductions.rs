@@ -213,8 +213,8 @@ fn with_each_fault(config: &TestConfig, change: impl Fn(TimedFault) -> Option<Ti
 }
 
 /// Returns the fault with a new target, if it has one.
-fn aimed(timed: &TimedFault, aim: Target) -> TimedFault {
-    TimedFault { fault: timed.fault.clone().aimed_at(aim), ..timed.clone() }
+fn aimed(timed: &TimedFault, target: Target) -> TimedFault {
+    TimedFault { fault: timed.fault.clone().aimed_at(target), ..timed.clone() }
 }
 
 /// Returns `config` with only the first `nodes` nodes, and its faults restricted to them.

@@ -323,7 +323,7 @@ fn failpoint(status: &PointStatus) -> Value {
         "action": status.action.map(|action| action.to_string()),
         "times_left": status.times_left,
         "passes": status.passes,
-        "struck": status.struck,
+        "hits": status.hits,
     })
 }
 

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 /// The namespaces of a process, by their inode numbers.
-#[allow(missing_docs, reason = "the kernel calls them so")]
+#[allow(missing_docs, reason = "the fields use the kernel's names")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Namespaces {
     pub network: u64,

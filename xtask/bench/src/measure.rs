@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_is_kept_by_a_right_verdict_or_by_an_end_in_time() {
+    fn a_target_is_met_by_a_correct_verdict_or_a_timely_exit() {
         use Validity::{Invalid, Unknown, Valid};
         let row = targets()[0].row;
         let decided = Bound::Decided { milliseconds: 50.0, megabytes: Some(100.0) };

@@ -111,11 +111,11 @@ fn written_format(name: &str) -> Result<Format, String> {
 /// Measures the selected rows and prints each immediately. Returns `None` with `--list`.
 pub fn run(options: &CheckOptions) -> Result<Option<Report>, BenchError> {
     if let Some(command) = options.against.iter().find(|command| !command.contains("{}")) {
-        return Err(BenchError::Usage(format!("--against '{command}': no {{}} where the file should stand")));
+        return Err(BenchError::Usage(format!("--against '{command}': the command needs {{}} as a placeholder for the file")));
     }
     let (series, targets) = options.chosen();
     if series.is_empty() && targets.is_empty() {
-        return Err(BenchError::Usage("--only: no row is chosen; --list shows their names".to_owned()));
+        return Err(BenchError::Usage("--only: no row matches; --list shows their names".to_owned()));
     }
     if options.list {
         let mut rows: Vec<rows::Row> = series.into_iter().flat_map(|series| series.rows).collect();

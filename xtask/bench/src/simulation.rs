@@ -21,8 +21,8 @@ use crate::table;
 /// The text below the options in `--help`.
 pub const AFTER_HELP: &str = "\
 Each row: the register workload with 10 clients and 100 operations a second on 3 or 5 nodes; without faults, or with every family of \
-faults (--nemesis all). Seconds are those of one core, spent on whole runs, from the first start of the nodes to the verdict. Memory is \
-the most that a run of ten minutes held, history and checkers included, scaled to an hour.
+faults (--nemesis all). Times are single-core seconds for whole runs, from node start-up to the verdict. Memory is \
+the peak of a ten-minute run, including the history and the checkers, scaled to one hour.
 
 Examples:
   cargo xtask bench sim
@@ -106,7 +106,7 @@ impl SimulationReport {
     #[must_use]
     pub fn markdown(&self) -> String {
         let mut text = format!(
-            "Machine: {}. Seconds are those of one core.\n\n\
+            "Machine: {}. Times are single-core seconds.\n\n\
              | nodes | clients | faults | simulated seconds per second | events per second | events per simulated second | memory per simulated hour | runs |\n\
              | --- | --- | --- | --- | --- | --- | --- | --- |\n",
             self.machine

@@ -1,21 +1,22 @@
-//! A mini language for histories: statements separated by `;`, each at the next moment, or, with a leading `=`, at the same.
+//! A compact notation for histories. Statements are separated by `;`. Each advances the time, unless it starts with
+//! `=`.
 //!
 //! | statement | event |
 //! | --- | --- |
 //! | `0 inv w1`, `0 inv r`, `0 inv c1>2` | process 0 invokes write 1, read, cas 1 → 2 |
-//! | `0 inv add 7` | any other function with an argument |
-//! | `0 ok`, `0 ok 3`, `0 ok nil` | it completes, a read with a value |
-//! | `0 fail`, `0 fail timeout` | it fails as the invocation was, or with an error |
+//! | `0 inv add 7` | any other function, with an argument |
+//! | `0 ok`, `0 ok 3`, `0 ok nil` | success, with the result of a read |
+//! | `0 fail`, `0 fail timeout` | failure, optionally with an error |
 //! | `0 unequal` | a `cas` fails because it found another value |
-//! | `0 info` | nobody knows |
+//! | `0 info` | unknown outcome |
 //!
-//! A function with a key is `a:w1`.
+//! A key is a prefix of the function: `a:w1`.
 
 use std::collections::BTreeMap;
 
 use labrys_history::{Event, EventKind, History, OrderBy, Process, Value, read_value};
 
-/// The history that `text` says.
+/// Parses a history.
 pub fn history(text: &str) -> History {
     let mut open: BTreeMap<u64, Event> = BTreeMap::new();
     let mut events: Vec<Event> = Vec::new();

@@ -128,7 +128,7 @@ fn a_failpoint_takes_effect_if_it_is_reached_and_is_cleared_when_the_fault_ends(
     let report = bench.undo(0);
     assert_eq!(
         effects(&report, "n1")[1],
-        Effect::FailpointCleared { failpoint: at_sync("pause 5"), struck: 2 }
+        Effect::FailpointCleared { failpoint: at_sync("pause 5"), hits: 2 }
     );
     assert_eq!(
         (report.evidence.took_effect, report.evidence.to_string()),
@@ -153,7 +153,7 @@ fn a_daemon_that_exited_at_a_failpoint_is_restarted() {
         "{report:?}"
     );
     assert!(
-        matches!(effects(&report, "n1")[1..], [Effect::FailpointCleared { struck: 0, .. }]),
+        matches!(effects(&report, "n1")[1..], [Effect::FailpointCleared { hits: 0, .. }]),
         "{report:?}"
     );
     assert!(report.evidence.took_effect);

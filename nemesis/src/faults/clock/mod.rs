@@ -87,21 +87,21 @@ impl fmt::Display for ClockChange {
 
 pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("clock", "clock rates differ by less than 10 %", any_clock),
-    KindSpec::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, aim| {
-        clock_jump(50..=5_000, rng, aim)
+    KindSpec::new("clock-jump", "clocks jump ahead by up to 5 s, which breaks leases", |rng, chooser| {
+        clock_jump(50..=5_000, rng, chooser)
     }),
     KindSpec::new(
         "clock-jump-hours",
         "clocks jump ahead by one to three hours, which breaks leases and ends sessions: even a correct store may fail",
-        |rng, aim| clock_jump(HOUR_MS..=3 * HOUR_MS, rng, aim),
+        |rng, chooser| clock_jump(HOUR_MS..=3 * HOUR_MS, rng, chooser),
     )
     .with_stream("clock-leap"),
     KindSpec::new(
         "clock-skew",
         "the leader's clock runs at half its speed or less, which breaks leases",
-        |rng, aim| {
+        |rng, chooser| {
             let change = ClockChange::DriftPercent(-rng.random_range(50..=90));
-            Some(Fault::Clock { target: aim.or(Target::Leader), change })
+            Some(Fault::Clock { target: chooser.or(Target::Leader), change })
         },
     ),
     KindSpec::sequence(
@@ -117,15 +117,15 @@ pub(super) const KINDS: &[KindSpec] = &[
 ];
 
 /// A correct store with leases tolerates this: any two rates differ by less than 10 %.
-fn any_clock(rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
-    let target = aim.any(rng)?;
+fn any_clock(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    let target = chooser.any(rng)?;
     let percent = rng.random_range(1..=4);
     let change = ClockChange::DriftPercent(if rng.random() { percent } else { -percent });
     Some(Fault::Clock { target, change })
 }
 
-fn clock_jump(by_ms: RangeInclusive<u64>, rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
-    let target = aim.any(rng)?;
+fn clock_jump(by_ms: RangeInclusive<u64>, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
+    let target = chooser.any(rng)?;
     Some(Fault::Clock { target, change: ClockChange::JumpMs(rng.random_range(by_ms)) })
 }
 

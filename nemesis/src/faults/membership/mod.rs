@@ -66,26 +66,26 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "membership",
         "members are removed, demoted, replaced and re-added; leadership is transferred (not over ssh)",
-        |rng, aim| {
+        |rng, chooser| {
             use MembershipChange::{Demote, Remove, Replace, Transfer};
-            membership(*[Remove, Demote, Replace, Transfer].choose(rng)?, rng, aim)
+            membership(*[Remove, Demote, Replace, Transfer].choose(rng)?, rng, chooser)
         },
     ),
     KindSpec::new(
         "membership-remove",
         "members are removed and re-added with new IDs (not over ssh)",
-        |rng, aim| membership(MembershipChange::Remove, rng, aim),
+        |rng, chooser| membership(MembershipChange::Remove, rng, chooser),
     ),
-    KindSpec::new("membership-demote", "voters are demoted to learners (not over ssh)", |rng, aim| {
-        membership(MembershipChange::Demote, rng, aim)
+    KindSpec::new("membership-demote", "voters are demoted to learners (not over ssh)", |rng, chooser| {
+        membership(MembershipChange::Demote, rng, chooser)
     }),
     KindSpec::new(
         "membership-replace",
         "members are replaced in one joint change (not over ssh)",
-        |rng, aim| membership(MembershipChange::Replace, rng, aim),
+        |rng, chooser| membership(MembershipChange::Replace, rng, chooser),
     ),
-    KindSpec::new("membership-transfer", "another node becomes the leader (not over ssh)", |rng, aim| {
-        membership(MembershipChange::Transfer, rng, aim)
+    KindSpec::new("membership-transfer", "another node becomes the leader (not over ssh)", |rng, chooser| {
+        membership(MembershipChange::Transfer, rng, chooser)
     }),
     KindSpec::sequence(
         "membership-partitioned",
@@ -95,13 +95,13 @@ pub(super) const KINDS: &[KindSpec] = &[
 ];
 
 /// Targets at most a minority by default, so that the cluster stays available.
-fn membership(change: MembershipChange, rng: &mut Rng, aim: &TargetChooser<'_>) -> Option<Fault> {
+fn membership(change: MembershipChange, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
     let usual: &[Target] = match change {
-        _ if aim.nodes < 3 => return None,
+        _ if chooser.nodes < 3 => return None,
         MembershipChange::Transfer => &[Target::One],
         _ => &[Target::One, Target::Minority, Target::Leader],
     };
-    let target = match aim.target {
+    let target = match chooser.target {
         Some(target) => target.clone(),
         None => usual.choose(rng)?.clone(),
     };

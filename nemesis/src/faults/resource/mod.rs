@@ -73,22 +73,22 @@ impl fmt::Display for ResourceFault {
 }
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("resource", "processes have no file descriptors left (real nodes only)", |_, aim| {
-        resource(aim.or_minority(), ResourceFault::Descriptors)
+    KindSpec::new("resource", "processes have no file descriptors left (real nodes only)", |_, chooser| {
+        resource(chooser.or_minority(), ResourceFault::Descriptors)
     }),
     KindSpec::new(
         "resource-descriptors",
         "processes cannot open files or accept connections (real nodes only)",
-        |_, aim| resource(aim.or_minority(), ResourceFault::Descriptors),
+        |_, chooser| resource(chooser.or_minority(), ResourceFault::Descriptors),
     ),
-    KindSpec::new("resource-processor", "processes get 2 to 20 % of a CPU (real nodes only)", |rng, aim| {
-        resource(aim.any(rng)?, ResourceFault::CpuPercent(rng.random_range(2..=20)))
+    KindSpec::new("resource-processor", "processes get 2 to 20 % of a CPU (real nodes only)", |rng, chooser| {
+        resource(chooser.any(rng)?, ResourceFault::CpuPercent(rng.random_range(2..=20)))
     }),
     KindSpec::new(
         "resource-memory",
         "processes of a minority may use 1 to 16 MiB more memory, and may be killed for it (real nodes only)",
-        |rng, aim| {
-            resource(aim.or_minority(), ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384)))
+        |rng, chooser| {
+            resource(chooser.or_minority(), ResourceFault::MemoryMarginKib(rng.random_range(1_024..=16_384)))
         },
     ),
 ];

@@ -178,7 +178,7 @@ pub struct PointStatus {
     /// How often the failpoint was reached since the process started.
     pub passes: u64,
     /// How often the latest command has fired.
-    pub struck: u64,
+    pub hits: u64,
 }
 
 /// The latest command for a failpoint.
@@ -186,7 +186,7 @@ pub struct PointStatus {
 struct Command {
     action: Option<Action>,
     times_left: Option<u64>,
-    struck: u64,
+    hits: u64,
     /// Incremented by each command, so that a paused thread notices the change.
     serial: u64,
 }
@@ -230,8 +230,8 @@ impl Failpoints {
 
     fn replace(&self, point: Point, action: Option<Action>, times_left: Option<u64>) {
         let command = &mut self.lock()[point as usize];
-        let struck = if action.is_some() { 0 } else { command.struck };
-        *command = Command { action, times_left, struck, serial: command.serial + 1 };
+        let hits = if action.is_some() { 0 } else { command.hits };
+        *command = Command { action, times_left, hits, serial: command.serial + 1 };
         self.fast_paths[point as usize].is_set.store(action.is_some(), Ordering::Release);
         self.changed.notify_all();
     }
@@ -240,9 +240,9 @@ impl Failpoints {
     pub fn list(&self) -> Vec<PointStatus> {
         let commands = self.lock();
         let status = |point: &Point| {
-            let Command { action, times_left, struck, .. } = commands[*point as usize];
+            let Command { action, times_left, hits, .. } = commands[*point as usize];
             let passes = self.fast_paths[*point as usize].passes.load(Ordering::Relaxed);
-            PointStatus { point: *point, action, times_left: action.and(times_left), passes, struck }
+            PointStatus { point: *point, action, times_left: action.and(times_left), passes, hits }
         };
         Point::ALL.iter().map(status).collect()
     }
@@ -259,7 +259,7 @@ impl Failpoints {
             return Ok(());
         };
         let command = &mut commands[point as usize];
-        command.struck += 1;
+        command.hits += 1;
         command.times_left = times_left.map(|times| times.saturating_sub(1));
         if command.times_left == Some(0) {
             command.action = None;
@@ -323,15 +323,15 @@ mod tests {
         assert_eq!(status(&failpoints).times_left, Some(2));
         let passed: Vec<bool> = (0..4).map(|_| failpoints.pass(POINT).is_ok()).collect();
         assert_eq!(passed, [false, false, true, true]);
-        let PointStatus { action, times_left, passes, struck, .. } = status(&failpoints);
-        assert_eq!((action, times_left, passes, struck), (None, None, 5, 2));
+        let PointStatus { action, times_left, passes, hits, .. } = status(&failpoints);
+        assert_eq!((action, times_left, passes, hits), (None, None, 5, 2));
         assert_eq!(failpoints.pass(Point::BeforeStep), Ok(()), "failpoints are independent");
 
         set(&failpoints, Action::Error, None);
         assert!(failpoints.pass(POINT).is_err() && failpoints.pass(POINT).is_err());
         failpoints.execute(FailpointCommand::Clear { point: Some(POINT) });
         assert_eq!(failpoints.pass(POINT), Ok(()));
-        assert_eq!((status(&failpoints).action, status(&failpoints).struck), (None, 2));
+        assert_eq!((status(&failpoints).action, status(&failpoints).hits), (None, 2));
         set(&failpoints, Action::Error, Some(0));
         assert_eq!(failpoints.pass(POINT), Ok(()), "zero times does not mean unlimited");
     }
@@ -344,7 +344,7 @@ mod tests {
             let failpoints = Arc::clone(&failpoints);
             move || failpoints.pass(POINT)
         });
-        while status(&failpoints).struck == 0 {
+        while status(&failpoints).hits == 0 {
             std::thread::yield_now();
         }
         assert!(!passing.is_finished());

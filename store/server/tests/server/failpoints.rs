@@ -28,7 +28,7 @@ async fn status_of(address: &str, point: Point) -> PointStatus {
 
 async fn wait_until_reached(address: &str, point: Point) {
     let deadline = std::time::Instant::now() + TIMEOUT;
-    while status_of(address, point).await.struck == 0 {
+    while status_of(address, point).await.hits == 0 {
         assert!(std::time::Instant::now() < deadline, "{} has not fired", point.name());
         tokio::task::yield_now().await;
     }
@@ -129,7 +129,7 @@ fn an_error_before_an_answer_refuses_a_read_and_leaves_a_write_in_doubt() {
         assert!(client.get("x", Duration::from_secs(3)).await.is_err());
         command(address, FailpointCommand::Clear { point: None }).await;
         assert_eq!(client.get("x", TIMEOUT).await.unwrap().unwrap(), "1", "it was applied");
-        assert!(status_of(address, Point::BeforeReadAnswer).await.struck > 0);
+        assert!(status_of(address, Point::BeforeReadAnswer).await.hits > 0);
     });
 }
 

@@ -64,9 +64,9 @@ pub(crate) fn parse_positive(text: &str) -> Result<Duration, String> {
 /// The text below the options in `--help`.
 pub const AFTER_HELP: &str = "\
 Examples:
-  cargo xtask bench store                                    everything; some ten minutes
+  cargo xtask bench store                                    everything; about ten minutes
   cargo xtask bench store --no-growth --keys 0 --duration 3s the load of 64 clients, and failover
-  cargo xtask bench store --markdown docs/performance.md     write the tables where the documentation has them
+  cargo xtask bench store --markdown docs/performance.md     update the tables in the documentation
 
 Exit codes: 0 measured, however slow; 254 usage error; 255 the testbed, a node or a file failed.";
 
@@ -246,7 +246,7 @@ impl Bench<'_> {
         }
         self.report.times.push(Times { what: format!("writing {keys} keys"), times_ms: filled });
         let what =
-            format!("from the start of a killed follower with {keys} keys until it has what the leader has");
+            format!("catch-up of a restarted follower with {keys} keys");
         self.report.times.push(Times { what, times_ms: restarted });
         Ok(())
     }

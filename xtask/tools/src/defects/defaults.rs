@@ -28,7 +28,7 @@ use crate::runner;
 
 /// Maximum number of runs in a search: five minutes on real nodes.
 const RUNS: u64 = 10;
-/// The same in the simulator.
+/// The default number of runs in the simulator.
 const RUNS_SIMULATED: u64 = 1_000;
 /// The same with black-box checks. Some defects are invisible to clients, and their searches would take most of the time.
 const RUNS_OF_BLACK_BOXES: u64 = 100;
@@ -71,7 +71,7 @@ struct Search {
     /// Total duration of these runs.
     seconds: f64,
     found: Option<Found>,
-    /// Runs that ended without a verdict. They count as runs that found nothing: a defect can keep a fault from being undone.
+    /// Runs without a verdict. They count as misses, because a defect can prevent a fault from being undone.
     errors: Vec<Alarm>,
 }
 
@@ -240,7 +240,7 @@ fn real_run(file: &DefectFile, seed: Seed, out: &Path) -> anyhow::Result<[Observ
     Ok(CHECKS.map(|checks| {
         let counts = |checker: &&str| checks == Checks::All || inside_of(checker).is_none();
         let by = child.violates.iter().map(checker_of).find(counts).or(is_stuck.then_some(NO_RECOVERY));
-        // The time is that of the first violation, which may be one that does not count.
+        // The time is that of the first violation, which may come from an excluded checker.
         let is_first = by.is_some() && child.detected_by.as_deref().is_some_and(|first| counts(&first));
         let seconds = child.detected_after_s.filter(|_| is_first);
         let whole_s = TestConfig::defaults().time_limit.as_secs_f64();
@@ -439,7 +439,7 @@ mod tests {
 
     #[test]
     fn a_search_goes_on_with_black_boxes_after_an_oracle_has_found_the_defect() {
-        // The runs from which on each of `CHECKS` shows the defect.
+        // The number of runs until each of `CHECKS` finds the defect.
         let runs_until = |firsts: [u64; 2]| {
             let run = |seed: Seed, _| {
                 let shows = |first| (seed.0 >= seed_of(1, first).0).then(|| "checker".to_owned());
