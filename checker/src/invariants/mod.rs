@@ -17,7 +17,7 @@ pub(crate) use available::attempts;
 pub use available::{Available, COUNTED_OUTAGE, seconds_with_success};
 pub use fault_coverage::{FAULT_COVERAGE, FaultCoverage, KindCoverage};
 pub use faults_overlapped::FaultsOverlapped;
-pub use leases_last::{MIN_READ_GAP, DRIFT_PERCENT, EXPIRY_GRACE, LeasesLast};
+pub use leases_last::{DRIFT_PERCENT, EXPIRY_GRACE, LeasesLast, MIN_READ_GAP};
 pub use locks_exclude::LocksExclude;
 pub use nodes::{
     ENDED_BY_ENVIRONMENT, FINAL_READS, NO_CRASHES, NODE_INVARIANTS, ONE_LEADER_PER_TERM, Observed, RECOVERY,

@@ -52,7 +52,8 @@ pub(super) const KINDS: &[KindSpec] = &[
 
 /// Compaction is replicated, so one node suffices.
 fn application(command: NodeCommandName, rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
-    let target = if command == NodeCommandName::Compact { chooser.or(Target::One) } else { chooser.any(rng)? };
+    let target =
+        if command == NodeCommandName::Compact { chooser.or(Target::One) } else { chooser.any(rng)? };
     Some(Fault::Application { target, command })
 }
 

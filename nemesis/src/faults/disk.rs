@@ -114,7 +114,9 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new(
         "disk-read-errors",
         "one read or all reads fail on a minority (not in the simulator)",
-        |rng, chooser| disk(chooser.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?),
+        |rng, chooser| {
+            disk(chooser.or_minority(), *[DiskFault::ReadsFail, DiskFault::NextReadFails].choose(rng)?)
+        },
     ),
     KindSpec::new(
         "disk-bit-flip",

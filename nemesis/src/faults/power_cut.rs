@@ -48,9 +48,11 @@ impl fmt::Display for PowerLoss {
 }
 
 pub(super) const KINDS: &[KindSpec] = &[
-    KindSpec::new("power-cut", "nodes lose power and a random part of their unsynced data", |rng, chooser| {
-        power_cut(PowerLoss::Reordered, rng, chooser)
-    }),
+    KindSpec::new(
+        "power-cut",
+        "nodes lose power and a random part of their unsynced data",
+        |rng, chooser| power_cut(PowerLoss::Reordered, rng, chooser),
+    ),
     KindSpec::new(
         "power-cut-torn",
         "nodes lose power; a prefix of their unsynced data survives",

@@ -111,7 +111,9 @@ fn written_format(name: &str) -> Result<Format, String> {
 /// Measures the selected rows and prints each immediately. Returns `None` with `--list`.
 pub fn run(options: &CheckOptions) -> Result<Option<Report>, BenchError> {
     if let Some(command) = options.against.iter().find(|command| !command.contains("{}")) {
-        return Err(BenchError::Usage(format!("--against '{command}': the command needs {{}} as a placeholder for the file")));
+        return Err(BenchError::Usage(format!(
+            "--against '{command}': the command needs {{}} as a placeholder for the file"
+        )));
     }
     let (series, targets) = options.chosen();
     if series.is_empty() && targets.is_empty() {

@@ -152,10 +152,7 @@ fn a_daemon_that_exited_at_a_failpoint_is_restarted() {
         matches!(effects(&report, "n2")[1..], [Effect::FailpointEnded { .. }, Effect::Restarted { .. }]),
         "{report:?}"
     );
-    assert!(
-        matches!(effects(&report, "n1")[1..], [Effect::FailpointCleared { hits: 0, .. }]),
-        "{report:?}"
-    );
+    assert!(matches!(effects(&report, "n1")[1..], [Effect::FailpointCleared { hits: 0, .. }]), "{report:?}");
     assert!(report.evidence.took_effect);
     bench.assert_clean();
 

@@ -81,9 +81,11 @@ pub(super) const KINDS: &[KindSpec] = &[
         "processes cannot open files or accept connections (real nodes only)",
         |_, chooser| resource(chooser.or_minority(), ResourceFault::Descriptors),
     ),
-    KindSpec::new("resource-processor", "processes get 2 to 20 % of a CPU (real nodes only)", |rng, chooser| {
-        resource(chooser.any(rng)?, ResourceFault::CpuPercent(rng.random_range(2..=20)))
-    }),
+    KindSpec::new(
+        "resource-processor",
+        "processes get 2 to 20 % of a CPU (real nodes only)",
+        |rng, chooser| resource(chooser.any(rng)?, ResourceFault::CpuPercent(rng.random_range(2..=20))),
+    ),
     KindSpec::new(
         "resource-memory",
         "processes of a minority may use 1 to 16 MiB more memory, and may be killed for it (real nodes only)",

@@ -245,8 +245,7 @@ impl Bench<'_> {
             cluster.end().await?;
         }
         self.report.times.push(Times { what: format!("writing {keys} keys"), times_ms: filled });
-        let what =
-            format!("catch-up of a restarted follower with {keys} keys");
+        let what = format!("catch-up of a restarted follower with {keys} keys");
         self.report.times.push(Times { what, times_ms: restarted });
         Ok(())
     }
