@@ -5,6 +5,7 @@
 //! | --- | --- | --- |
 //! | `leader` | `{"node": "n1", "term": 5}` | n1 reports that it is the leader of term 5 |
 //! | `primary` | `{"node": "n1"}` | n1 reports that it became leader, in a system without terms; for reports only |
+//! | `role` | `{"node": "n1", "leads": false, "term": 6}` | n1 started or stopped to consider itself the leader; for reports only |
 //! | `digest` | `{"node": "n1", "applied": 123, "digest": "9f86…"}` | digest of n1's state after applying entry 123 |
 //! | `exit` | `{"node": "n1", "status": "exit 101", "expected": false, "log": ["…"]}` | n1's process exited; `expected` if the harness caused it. `log` is the tail of its log, and `log-file` the path in the run directory. `"environment": "its disk is full"` attributes the exit to the environment |
 //! | `recovery` | `{"recovered": true, "what": "…", "after_ms": 812}` | whether the system recovered after all faults were undone, and how long that took |
@@ -15,7 +16,7 @@
 //! | `retried-writes` | `12` | number of writes retried after an attempt with an unknown outcome; for reports only |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's, as measured by n1 |
 //! | `finding` | `{"check": "log-matching", "validity": "invalid", "reason": "…"}` | result of a check that is possible only during the run, e.g. by a simulator oracle |
-//! | `run-started` | `null` | first event of a real run; a simulated run begins with `leader` |
+//! | `run-started` | `{"unix-us": 1795232036000000}` | first event of a real run, with the wall-clock time; a simulated run begins with `leader` |
 //! | `stopped-early` | `{"what": "interrupted by SIGTERM after 6.0 s"}` | a signal or `--fail-fast` stopped the run before its time limit |
 //! | `run-ended` | `null` | last event of every run; without it, the history is truncated |
 //!
@@ -25,7 +26,7 @@
 //! `{"fault": 3, "action": "apply" | "undo", "phase": "invoke" | "complete", "took_effect": true, …}`. `fault` identifies the
 //! fault within the run. On completion, `took_effect` says whether an effect has been observed so far: a pause is confirmed when
 //! it is applied, a partition by its drop counters when it is undone. An event without a phase counts as both phases. An event
-//! with an error is ignored.
+//! with an error is ignored. An applied partition lists the links that drop packets as `"cut": [[sender, receiver], …]`.
 
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;

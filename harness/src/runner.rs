@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
 use labrys_checker::Budget;
@@ -239,7 +239,10 @@ impl ActiveRun {
         let schedule = planned(config)?;
         let clock = MonotonicClock::start();
         let recorder = Arc::new(Recorder::create(directory.history(), clock)?);
-        recorder.record(observed(RUN_STARTED, Value::Nil))?;
+        // Reports use this to place the nodes' logs on the history's clock.
+        let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+        let unix_us = Value::Int(i64::try_from(unix_us).unwrap_or(i64::MAX));
+        recorder.record(observed(RUN_STARTED, Value::fields([("unix-us", unix_us)])))?;
         let faults = start_nemesis(config, directory, deployment, &schedule, clock)?;
         let driver: Arc<dyn NemesisDriver> = match &faults {
             Some(driver) => Arc::new(driver.clone()),
@@ -266,7 +269,10 @@ impl ActiveRun {
         };
         let interpreter_config = InterpreterConfig {
             client_threads: config.threads(),
-            nodes: config.nodes,
+            nodes: (0..)
+                .zip(deployment.cluster.node_names())
+                .map(|(node, name)| (name.into(), deployment.cluster.client_address(node)))
+                .collect(),
             operation_timeout: config.operation_timeout,
             seed: config.seed.fork("interpreter"),
         };

@@ -209,12 +209,14 @@ pub struct Draft {
     pub value: Value,
     /// Why it failed, or why nobody knows.
     pub error: Option<Value>,
+    /// The node that the operation was sent to. Stored as the extra field `node`.
+    pub node: Option<Text>,
 }
 
 impl Draft {
     /// A draft without key or error.
     pub fn new(process: Process, kind: EventKind, f: impl Into<Text>, value: Value) -> Draft {
-        Draft { process, kind, f: f.into(), key: None, value, error: None }
+        Draft { process, kind, f: f.into(), key: None, value, error: None, node: None }
     }
 
     /// The invocation of `f` by the client process number `process`.
@@ -244,10 +246,18 @@ impl Draft {
         self
     }
 
+    /// Sets the node that the operation was sent to.
+    #[must_use]
+    pub fn with_node(mut self, node: Option<Text>) -> Draft {
+        self.node = node;
+        self
+    }
+
     /// The event that this is at that position and time.
     #[must_use]
     pub fn at(self, index: u64, time_ns: u64) -> Event {
-        let Draft { process, kind, f, key, value, error } = self;
-        Event { index, time_ns, process, kind, f, key, value, details: Details::new(error, Vec::new()) }
+        let Draft { process, kind, f, key, value, error, node } = self;
+        let extra = Vec::from_iter(node.map(|node| (arcstr::literal!("node"), Value::String(node))));
+        Event { index, time_ns, process, kind, f, key, value, details: Details::new(error, extra) }
     }
 }

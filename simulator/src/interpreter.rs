@@ -18,6 +18,8 @@ pub(crate) struct InFlight {
     invocation: Recorded,
     process: u64,
     pub deadline_ms: u64,
+    /// The node that its most recent request was sent to.
+    node: Option<usize>,
 }
 
 /// A simulated client thread, which runs the store's own client logic.
@@ -112,7 +114,7 @@ impl World {
         let (execution, next) = Execution::begin(op, transactions);
         let timeout_ms = u64::try_from(self.config.operation_timeout.as_millis()).unwrap_or(u64::MAX);
         let deadline_ms = self.now_ms().saturating_add(timeout_ms);
-        let in_flight = InFlight { execution, invocation, process: number, deadline_ms };
+        let in_flight = InFlight { execution, invocation, process: number, deadline_ms, node: None };
         self.clients[client].in_flight = Some(in_flight);
         self.continue_operation(client, next);
     }
@@ -162,7 +164,12 @@ impl World {
     fn act(&mut self, client: usize, actions: Vec<Action>) {
         for action in actions {
             match action {
-                Action::Send(attempt) => self.ask(client, attempt),
+                Action::Send(attempt) => {
+                    if let Some(in_flight) = &mut self.clients[client].in_flight {
+                        in_flight.node = Some(attempt.node);
+                    }
+                    self.ask(client, attempt);
+                }
                 // Nothing to cancel: the logic ignores late replies by request ID.
                 Action::Abandon { .. } => {}
                 Action::Complete(result) => {
@@ -191,11 +198,12 @@ impl World {
     }
 
     pub(crate) fn complete(&mut self, client: usize, outcome: Outcome) {
-        let Some(InFlight { invocation, .. }) = self.clients[client].in_flight.take() else { return };
+        let Some(InFlight { invocation, node, .. }) = self.clients[client].in_flight.take() else { return };
         if matches!(outcome, Outcome::Info { .. }) {
             self.clients[client].retire();
         }
-        let event = self.record(completion(&invocation, outcome));
+        let node = node.and_then(|node| self.nodes.get(node)).map(|node| node.name.as_str().into());
+        let event = self.record(completion(&invocation, outcome).with_node(node));
         self.completed.push((Thread::Client(client), event));
     }
 }

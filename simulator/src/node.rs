@@ -55,6 +55,8 @@ pub struct Process {
     pub inbox: Vec<ReplicaInput>,
     /// Whether a step is already scheduled.
     pub is_awake: bool,
+    /// Whether its most recent role is that of the leader.
+    pub leads: bool,
     /// Batches waiting to be written.
     queue: Vec<PersistBatch>,
     pub writing: Option<Vec<PersistBatch>>,
@@ -140,6 +142,7 @@ impl SimulatedNode {
             snapshots: store,
             inbox: Vec::new(),
             is_awake: false,
+            leads: false,
             queue: Vec::new(),
             writing: None,
             compact_up_to: LogIndex(0),

@@ -390,7 +390,9 @@ impl World {
                 }
             }
             ReplicaOutput::RoleChanged { term, role, .. } => {
-                if role == Role::Leader {
+                let leads = role == Role::Leader;
+                let led = std::mem::replace(&mut process.leads, leads);
+                if leads {
                     self.trace.mark(now_ns, node, &format!("leads term {term}"));
                     let name = self.nodes[node].name.clone();
                     self.record(Observation::Leader { node: name, term: term.0 }.draft());
@@ -398,6 +400,10 @@ impl World {
                         // A new leader has not committed anything yet, so it must reject these.
                         self.request_changes(node);
                     }
+                }
+                if leads || led {
+                    let node = self.nodes[node].name.clone();
+                    self.record(Observation::Role { node, leads, term: term.0 }.draft());
                 }
             }
             ReplicaOutput::InvariantBroken { what } => self.invariant_broken(node, what),

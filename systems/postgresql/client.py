@@ -111,4 +111,4 @@ for line in sys.stdin:
         answer = {"type": "info" if is_unknown else "fail", "error": str(error)}
         # Closing the connection rolls back the open transaction.
         connections[address] = None if isinstance(error, OSError) else db
-    print(json.dumps(answer), flush=True)
+    print(json.dumps({**answer, "node": address}), flush=True)

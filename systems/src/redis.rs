@@ -73,6 +73,10 @@ impl RegisterProtocol for Redis {
         }
     }
 
+    fn peer(connection: &Connection) -> Option<String> {
+        connection.get_ref().peer_addr().ok().map(|address| address.to_string())
+    }
+
     async fn is_open(&self, connection: &mut Connection) -> bool {
         is_silent(connection).await
     }

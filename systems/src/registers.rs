@@ -75,6 +75,11 @@ pub trait RegisterProtocol: DeserializeOwned + Send + Sync + 'static {
     /// Connects to `address`. No operation is sent.
     async fn connect(&self, address: &str) -> Result<Self::Connection, String>;
 
+    /// Returns the remote address of a connection, if it can differ from the address that was passed to `connect`.
+    fn peer(_connection: &Self::Connection) -> Option<String> {
+        None
+    }
+
     /// Returns whether an idle connection can be reused.
     async fn is_open(&self, _connection: &mut Self::Connection) -> bool {
         true
@@ -142,7 +147,7 @@ impl<P: RegisterProtocol> ClientFactory for Clients<P> {
     /// Clients connect lazily, so a connection error becomes a `fail` of the first operation.
     async fn open(&self, _process: u64, node: usize) -> Result<Box<dyn Client>, OpenError> {
         let (own, protocol) = self.nodes[node % self.nodes.len()].clone();
-        Ok(Box::new(RegisterClient { protocol, own, idle: BTreeMap::new() }))
+        Ok(Box::new(RegisterClient { protocol, own, idle: BTreeMap::new(), last_address: None }))
     }
 
     fn offers(&self, f: &str) -> bool {
@@ -156,6 +161,7 @@ struct RegisterClient<P: RegisterProtocol> {
     own: String,
     /// Idle connections by address. A connection in use is taken out, so cancelling its operation closes it.
     idle: BTreeMap<String, P::Connection>,
+    last_address: Option<String>,
 }
 
 #[async_trait]
@@ -183,6 +189,10 @@ impl<P: RegisterProtocol> Client for RegisterClient<P> {
         if is_read || !is_sent { fail(error) } else { Outcome::Info { error } }
     }
 
+    fn last_node(&self) -> Option<&str> {
+        self.last_address.as_deref()
+    }
+
     async fn close(self: Box<Self>) {}
 }
 
@@ -191,7 +201,9 @@ impl<P: RegisterProtocol> RegisterClient<P> {
     async fn perform(&mut self, key: &str, op: &RegisterOp, is_sent: &mut bool) -> Result<Response, String> {
         let mut address = self.protocol.address(&self.own, op);
         for _ in 0..=MAX_REDIRECTS {
+            self.last_address = Some(address.clone());
             let mut connection = self.connection(&address).await?;
+            self.last_address = P::peer(&connection).or(self.last_address.take());
             *is_sent = true;
             let answer = self.protocol.perform(&mut connection, key, op).await?;
             if matches!(answer, Response::Refused(_)) {

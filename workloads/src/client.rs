@@ -61,6 +61,12 @@ pub trait Client: Send {
     /// records `Info` and drops the client.
     async fn invoke(&mut self, op: &Op, timeout: Duration) -> Outcome;
 
+    /// Returns the node that the last operation was sent to, as a name, a host or `host:port`. `None` means the node that the
+    /// client was opened for. Only reports use this.
+    fn last_node(&self) -> Option<&str> {
+        None
+    }
+
     /// Closes the connection gracefully. Dropping a client must be safe too.
     async fn close(self: Box<Self>);
 }

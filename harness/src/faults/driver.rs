@@ -361,6 +361,10 @@ pub fn describe(id: u64, action: Action, resolved: &Fault<Nodes>, report: Option
         ("what", Value::from(resolved.to_string())),
         ("nodes", Value::Vector(nodes)),
     ];
+    if let (Fault::Partition(cut), Action::Apply) = (resolved, action) {
+        let links = cut.links.iter().map(|link| [&link.from, &link.to].map(|end| Value::string(end.as_str())));
+        fields.push(("cut", Value::Vector(links.map(Value::vector).collect())));
+    }
     if let Some(report) = report {
         fields.push(("took_effect", Value::Bool(report.evidence.took_effect)));
         fields.push(("evidence", Value::from(report.evidence.to_string())));

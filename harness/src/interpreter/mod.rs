@@ -38,7 +38,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use labrys_history::{Clock, EventKind};
+use labrys_history::{Clock, EventKind, Text};
 use labrys_seed::Seed;
 use labrys_workloads::ClientFactory;
 use labrys_workloads::generator::{Generator, Invocation, Peek, Thread, Threads};
@@ -57,8 +57,8 @@ use worker::{Report, Worker, WorkerContext};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterpreterConfig {
     pub client_threads: usize,
-    /// Number of nodes. Thread t is bound to node t modulo this.
-    pub nodes: usize,
+    /// Name and address (`host:port`) of each node. Thread t is bound to node t modulo their number.
+    pub nodes: Vec<(Text, String)>,
     /// The timeout passed to clients.
     pub operation_timeout: Duration,
     /// Seeds the choice among free threads.
@@ -69,7 +69,7 @@ impl Default for InterpreterConfig {
     fn default() -> InterpreterConfig {
         InterpreterConfig {
             client_threads: 10,
-            nodes: 5,
+            nodes: (1..=5).map(|number| (format!("n{number}").into(), format!("10.0.0.{number}:1"))).collect(),
             operation_timeout: Duration::from_secs(1),
             seed: Seed(0),
         }

@@ -245,10 +245,18 @@ async fn consecutive_generators_share_processes_and_clients() {
 async fn threads_keep_their_node_when_a_process_is_retired() {
     let script = Scripted::new(|_, _| async { Outcome::Info { error: Value::keyword("unknown") } });
     let mut fixture = Fixture::new(3, script.clone());
-    fixture.config.nodes = 2;
+    fixture.config.nodes.truncate(2);
     fixture.run(reads(60)).await;
     let opened: BTreeMap<u64, usize> = script.opened().into_iter().collect();
     assert!(opened.len() == 60 && opened.iter().all(|(process, node)| *node == (process % 3) as usize % 2));
+}
+
+#[test]
+fn a_node_is_found_by_name_address_or_unique_host() {
+    let nodes = [("a", "h:1"), ("b", "h:2"), ("c", "g:1")].map(|(name, at)| (name.into(), at.to_owned()));
+    let found = |named| super::worker::find_node(&nodes, named).map(|(name, _)| &**name);
+    let expected = [Some("b"), Some("b"), Some("c"), Some("c"), None, None];
+    assert_eq!(["b", "h:2", "g", "g:9", "h", "x"].map(found), expected);
 }
 
 // --- outcomes ---

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use labrys_history::{Draft, Event, EventKind, Value};
+use labrys_history::{Draft, Event, EventKind, Text, Value};
 use labrys_workloads::generator::{Invocation, Thread};
 use labrys_workloads::{Client, Op, Outcome};
 use tokio::sync::mpsc;
@@ -96,7 +96,8 @@ impl Worker {
             Some(error) => Outcome::Fail { error: error.clone() },
             None => self.invoke(&op).await,
         };
-        let completion = self.context.components.sink.record(completion(&invocation, outcome))?;
+        let completion = completion(&invocation, outcome).with_node(self.last_node());
+        let completion = self.context.components.sink.record(completion)?;
         if completion.kind == EventKind::Info {
             self.abandon();
         }
@@ -106,13 +107,27 @@ impl Worker {
         Ok(completion)
     }
 
+    fn bound_node(&self) -> usize {
+        self.number % self.context.config.nodes.len().max(1)
+    }
+
+    /// Returns the name of the node that the last operation was sent to, or `None` if the client names an unknown one.
+    fn last_node(&self) -> Option<Text> {
+        let nodes = &self.context.config.nodes;
+        let node = match self.opened.as_ref().and_then(|opened| opened.client.last_node()) {
+            None => nodes.get(self.bound_node()),
+            Some(named) => find_node(nodes, named),
+        };
+        node.map(|(name, _)| name.clone())
+    }
+
     /// Opens a client for `process` unless one is open. The error is the value for the history.
     async fn open(&mut self, process: u64) -> Result<(), Value> {
         if self.opened.as_ref().is_some_and(|opened| opened.process == process) {
             return Ok(());
         }
         self.abandon();
-        let node = self.number % self.context.config.nodes.max(1);
+        let node = self.bound_node();
         let opening = catch(self.context.components.clients.open(process, node));
         let why = match tokio::time::timeout(OPEN_TIMEOUT, opening).await {
             Ok(Ok(Ok(client))) => {
@@ -159,6 +174,17 @@ impl Worker {
         self.failures = self.failures.saturating_add(1);
         tokio::time::sleep(doubled.min(MAX_BACKOFF)).await;
     }
+}
+
+/// Looks up a node by its name, its address, or a host that no other node shares.
+pub(super) fn find_node<'a>(nodes: &'a [(Text, String)], named: &str) -> Option<&'a (Text, String)> {
+    fn host(address: &str) -> &str {
+        address.rsplit_once(':').map_or(address, |(host, _)| host)
+    }
+    nodes.iter().find(|(name, address)| **name == *named || address == named).or_else(|| {
+        let mut on_host = nodes.iter().filter(|(_, address)| host(address) == host(named));
+        on_host.next().filter(|_| on_host.next().is_none())
+    })
 }
 
 /// Builds the completion event. Its value is the result for `ok`, and the invocation's value otherwise.

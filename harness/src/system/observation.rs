@@ -15,6 +15,12 @@ pub enum Observation {
     Primary {
         node: String,
     },
+    // The node has started or stopped to consider itself the leader. `term` is 0 in a system without terms.
+    Role {
+        node: String,
+        leads: bool,
+        term: u64,
+    },
     // The digest of the node's state after applying this log index.
     Digest {
         node: String,
@@ -53,6 +59,9 @@ impl Observation {
                 ("leader", vec![("node", text(node)), ("term", integer(*term))])
             }
             Observation::Primary { node } => ("primary", vec![("node", text(node))]),
+            Observation::Role { node, leads, term } => {
+                ("role", vec![("node", text(node)), ("leads", Value::Bool(*leads)), ("term", integer(*term))])
+            }
             Observation::Digest { node, applied, digest } => {
                 let (applied, digest) = (("applied", integer(*applied)), ("digest", text(digest)));
                 ("digest", vec![("node", text(node)), applied, digest])

@@ -241,6 +241,9 @@ impl Watch {
         if begins_to_lead && lock(&self.shared.primary).replace(self.node) != Some(self.node) {
             seen.push(Observation::Primary { node: self.name.clone() });
         }
+        if last.filter(|last| last.leads).map(|last| last.term) != now {
+            seen.push(Observation::Role { node: self.name.clone(), leads, term });
+        }
         if let (Some(index), Some(found)) = (asked, status.digest) {
             seen.push(digest(&self.name, index, found));
             self.compared_at = index;

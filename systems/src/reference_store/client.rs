@@ -115,7 +115,7 @@ impl ClientFactory for Sessions {
         })?;
         let transactions = TransactionMode::for_client(process, &self.consistency);
         let (nodes, retried_writes) = (self.addresses.clone(), Arc::clone(&self.retried_writes));
-        Ok(Box::new(LabrysStoreClient { session, transactions, nodes, node, retried_writes }))
+        Ok(Box::new(LabrysStoreClient { session, transactions, nodes, node, retried_writes, is_watching: false }))
     }
 
     fn retried_writes(&self) -> Option<u64> {
@@ -129,6 +129,8 @@ struct LabrysStoreClient {
     nodes: Vec<String>,
     /// Index of the preferred node.
     node: usize,
+    /// Whether the last request was a watch, which bypasses the session.
+    is_watching: bool,
     /// Shared by all clients of the run.
     retried_writes: Arc<AtomicU64>,
 }
@@ -143,15 +145,21 @@ impl Client for LabrysStoreClient {
             match next {
                 Next::Done(outcome) => return outcome,
                 Next::Send(request) => {
+                    self.is_watching = false;
                     let before = self.session.retried_writes();
                     next = execution.on_reply(self.session.perform(request, left).await);
                     self.retried_writes.fetch_add(self.session.retried_writes() - before, Ordering::Relaxed);
                 }
                 Next::Watch(watching) => {
+                    self.is_watching = true;
                     return watches::watch(&self.nodes, self.node, watching, left).await;
                 }
             }
         }
+    }
+
+    fn last_node(&self) -> Option<&str> {
+        self.session.last_address().filter(|_| !self.is_watching)
     }
 
     async fn close(self: Box<Self>) {

@@ -95,6 +95,8 @@ struct Completion {
     /// The result of an `ok`. Defaults to the operation's argument.
     value: Option<Value>,
     error: Option<Value>,
+    /// See [`Client::last_node`].
+    node: Option<String>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -163,7 +165,7 @@ impl ClientFactory for Programs {
             let detail = format!("`{}`: {error}", command.join(" "));
             OpenError { process, address: address.clone(), detail }
         })?;
-        Ok(Box::new(ProgramClient { process, running: Some(running), idle: self.pools[node].0.clone() }))
+        Ok(Box::new(ProgramClient { process, running: Some(running), idle: self.pools[node].0.clone(), last_node: None }))
     }
 }
 
@@ -172,6 +174,7 @@ struct ProgramClient {
     /// `None` while a reply is outstanding.
     running: Option<Running>,
     idle: Idle,
+    last_node: Option<String>,
 }
 
 impl Drop for ProgramClient {
@@ -224,8 +227,9 @@ impl Client for ProgramClient {
             (running, answer)
         });
         match tokio::time::timeout(timeout, &mut pending).await {
-            Ok((running, Ok(answer))) => {
+            Ok((running, Ok(mut answer))) => {
                 self.running = Some(running);
+                self.last_node = answer.node.take();
                 outcome_of(op, answer)
             }
             // The program may have sent the operation before it failed.
@@ -241,6 +245,10 @@ impl Client for ProgramClient {
                 Outcome::Info { error: Value::keyword("timeout") }
             }
         }
+    }
+
+    fn last_node(&self) -> Option<&str> {
+        self.last_node.as_deref()
     }
 
     async fn close(self: Box<Self>) {}

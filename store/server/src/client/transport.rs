@@ -135,6 +135,11 @@ impl StoreClient {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
+    /// Returns the address that the most recent attempt was sent to.
+    pub fn last_address(&self) -> Option<&str> {
+        Some(&self.logic.nodes()[self.logic.last_node()?])
+    }
+
     /// See [`ClientLogic::retried_writes`].
     pub fn retried_writes(&self) -> u64 {
         self.logic.retried_writes()

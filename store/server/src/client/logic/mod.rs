@@ -100,6 +100,7 @@ pub struct ClientLogic {
     next_request: u64,
     read_node: usize,
     write_node: usize,
+    last_node: Option<usize>,
     retried_writes: u64,
     running: Option<Running>,
 }
@@ -124,6 +125,7 @@ impl ClientLogic {
             next_request: 1,
             read_node: preferred,
             write_node: preferred,
+            last_node: None,
             retried_writes: 0,
             running: None,
         }
@@ -132,6 +134,11 @@ impl ClientLogic {
     /// Returns the addresses that node positions refer to.
     pub fn nodes(&self) -> &[String] {
         &self.nodes
+    }
+
+    /// Returns the position of the node that the most recent attempt was sent to.
+    pub fn last_node(&self) -> Option<usize> {
+        self.last_node
     }
 
     /// Returns how often a write was retried after an indefinite error. These retries exercise the store's
@@ -220,6 +227,7 @@ impl ClientLogic {
         running.attempts += 1;
         let timeout_ms = self.options.attempt_timeout_ms.min(running.deadline_ms - now_ms).max(1);
         let node = *self.node_for(running.is_read());
+        self.last_node = Some(node);
         let body = match &running.request {
             Request::Read(query) => ClientRequest::Read(query.clone(), self.options.read_mode),
             Request::Write(operation) => {
