@@ -9,7 +9,8 @@ use labrys_nemesis::FaultKind;
 
 const COMMAND_GROUPS: &[(&str, &[&str])] = &[
     ("Test a system under faults", &["test", "system", "sim", "shrink", "scenario"]),
-    ("Check a recorded history", &["check", "convert", "report"]),
+    ("Check a recorded history", &["check", "convert"]),
+    ("Read results", &["report", "serve"]),
     ("Gate CI", &["gate"]),
     ("Set up and clean up", &["doctor", "heal", "completions", "man"]),
 ];

@@ -60,8 +60,10 @@ enum Command {
     Check(commands::check::Arguments),
     /// Convert a history to another format
     Convert(commands::convert::Arguments),
-    /// Rebuild the report of a run directory
+    /// Rebuild the report of a run, or write an index of many runs
     Report(commands::report::Arguments),
+    /// Browse, watch and compare runs in a local web server
+    Serve(commands::serve::Arguments),
     /// Run several campaigns and fail only on new violations
     Gate(Box<commands::gate::Arguments>),
     /// Check whether this machine can run tests, and suggest fixes
@@ -157,6 +159,7 @@ fn run(command: Command) -> Outcome {
         Command::Check(arguments) => commands::check::run(&arguments),
         Command::Convert(arguments) => commands::convert::run(&arguments),
         Command::Report(arguments) => commands::report::run(&arguments),
+        Command::Serve(arguments) => commands::serve::run(&arguments),
         Command::Doctor(arguments) => commands::doctor::run(&arguments),
         Command::Heal(arguments) => commands::heal::run(&arguments),
         Command::Completions(arguments) => commands::completions::run(&arguments),

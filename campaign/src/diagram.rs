@@ -1,9 +1,12 @@
 //! Turns the message trace of a simulated run into a Lamport diagram.
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use labrys_harness::config::TestConfig;
 use labrys_harness::memory::memory_budget_bytes;
+use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{Event, EventKind, History, Process};
 use labrys_reports::lamport::{Arrow, Diagram, Mark, Span, Window, svg};
 use labrys_simulator::Simulated;
@@ -19,6 +22,8 @@ const MESSAGES_BEFORE: usize = 80;
 const MAX_CLIENTS: usize = 4;
 /// How long the diagram continues after the violation.
 const AFTERMATH_NS: u64 = 5_000_000;
+/// Number of messages that a simulated node logs before a violation.
+const MESSAGES_LOGGED: usize = 200;
 
 /// Simulates a failing run again with tracing, and draws the messages leading up to its first violation into `file`.
 pub fn draw_failure(config: &TestConfig, file: &Path) -> anyhow::Result<()> {
@@ -26,30 +31,75 @@ pub fn draw_failure(config: &TestConfig, file: &Path) -> anyhow::Result<()> {
     write_file(file, before_violation(config, &simulated))
 }
 
+/// Like [`draw_failure`], into a run directory. Also writes each node's part of the trace as its log.
+pub fn trace_failure(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<()> {
+    let simulated = simulate(config, memory_budget_bytes(), true)?;
+    let to_ns = violation(config, &simulated).0 + AFTERMATH_NS;
+    for (node, name) in config.node_names().iter().enumerate() {
+        write_file(&directory.nodes().join(name).join("trace.log"), log(&simulated.trace, node, to_ns))?;
+    }
+    write_file(&directory.messages(), before_violation(config, &simulated))
+}
+
+/// Returns the events of a node, and the last messages other than heartbeats that it sent before `to_ns` of the history. The timestamps
+/// count from the Unix epoch.
+fn log(trace: &Trace, node: usize, to_ns: u64) -> String {
+    let on_clock = |time_ns: u64| time_ns.saturating_sub(trace.history_begins_ns);
+    let sent = trace.messages.iter().zip(trace.routine());
+    let sent: Vec<_> = sent
+        .filter(|(message, is_routine)| {
+            !is_routine && message.from == node && on_clock(message.sent_ns) <= to_ns
+        })
+        .collect();
+    let sent = sent[sent.len().saturating_sub(MESSAGES_LOGGED)..].iter().map(|(message, _)| {
+        let fate = if message.arrived_ns.is_some() { "" } else { " (lost)" };
+        (message.sent_ns, format!("to n{}: {}{fate}", message.to + 1, message.label))
+    });
+    let marks =
+        trace.marks.iter().filter(|mark| mark.node == node).map(|mark| (mark.at_ns, mark.label.clone()));
+    let mut lines: Vec<(u64, String)> = marks.chain(sent).collect();
+    lines.sort_by_key(|(time_ns, _)| *time_ns);
+    let time =
+        |time_ns| humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(on_clock(time_ns)));
+    lines.into_iter().map(|(time_ns, text)| format!("{} {text}\n", time(time_ns))).collect()
+}
+
+/// Returns the time of the first violation on the history's clock, and the violated property.
+fn violation(config: &TestConfig, simulated: &Simulated) -> (u64, String) {
+    let on_clock = |time_ns: u64| time_ns.saturating_sub(simulated.trace.history_begins_ns);
+    let by_oracle =
+        simulated.violations.iter().map(|found| (on_clock(found.at_ns), found.property.to_string()));
+    let by_checker = first_violation(&simulated.history, &simulated.verdict, config.consistency_level());
+    by_oracle
+        .chain(by_checker)
+        .min()
+        .unwrap_or((on_clock(simulated.simulated.as_nanos() as u64), "the end".to_owned()))
+}
+
+/// Draws the diagram with the report's clock and names.
 fn before_violation(config: &TestConfig, simulated: &Simulated) -> String {
     let (trace, history) = (&simulated.trace, &simulated.history);
-    let by_oracle =
-        simulated.violations.iter().map(|violation| (violation.at_ns, violation.property.to_string()));
-    let by_checker = first_violation(history, &simulated.verdict, config.consistency_level())
-        .map(|(time_ns, checker)| (time_ns + trace.history_begins_ns, checker));
-    let at_the_end = (simulated.simulated.as_nanos() as u64, "the end".to_owned());
-    let (violated_ns, what) = by_oracle.chain(by_checker).min().unwrap_or(at_the_end);
-    let to_ns = violated_ns + AFTERMATH_NS;
-    let last_events =
-        history.events().iter().rev().filter(|event| event.time_ns + trace.history_begins_ns <= to_ns);
-    let mut clients: Vec<usize> = Vec::new();
-    for client in last_events.filter_map(|event| client_of(event, config.threads())) {
-        if !clients.contains(&client) && clients.len() < MAX_CLIENTS {
-            clients.push(client);
+    let (violated_ns, what) = violation(config, simulated);
+    let mut processes: BTreeMap<usize, &Process> = BTreeMap::new();
+    for event in history.events().iter().rev().filter(|event| event.time_ns <= violated_ns) {
+        if let Some(client) = client_of(event, config.threads()).filter(|_| processes.len() < MAX_CLIENTS) {
+            processes.entry(client).or_insert(&event.process);
         }
     }
-    clients.sort_unstable();
     let names =
         if config.defect.is_empty() { String::new() } else { format!(" with {}", config.defect.join(", ")) };
     let title =
         format!("seed {}{names}: until {what} is violated at {:.3} s", config.seed, violated_ns as f64 / 1e9);
+    let clients: Vec<usize> = processes.keys().copied().collect();
     let run = Run { nodes: config.nodes, threads: config.threads(), clients: &clients, trace, history };
-    let diagram = of_run(&title, &run);
+    let mut diagram = of_run(&title, &run);
+    diagram
+        .lines
+        .iter_mut()
+        .zip(processes.values())
+        .for_each(|(line, process)| *line = format!("process {process}"));
+    diagram.origin_ns = trace.history_begins_ns;
+    let to_ns = diagram.origin_ns + violated_ns + AFTERMATH_NS;
     let drawn = diagram.messages.iter().rev().filter(|arrow| !arrow.is_routine && arrow.sent_ns <= to_ns);
     let from_ns = drawn.take(MESSAGES_BEFORE).last().map_or(0, |arrow| arrow.sent_ns);
     svg(&diagram, Window { from_ns, to_ns, messages: MESSAGES_BEFORE })
@@ -107,7 +157,7 @@ pub fn of_run(title: &str, run: &Run<'_>) -> Diagram {
         lines,
         messages,
         marks: of_nodes.chain(operations(run)).collect(),
-        spans: Vec::new(),
+        ..Diagram::default()
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A *campaign* is a set of test options; together with a seed, it determines one run. [`Runner::run_series`] runs a campaign with many
 //! [`Seeds`], on any testbed. Everything else is built on it: `labrys test --test-count`, `labrys sim`, `labrys system bugs`, and the
-//! [`gate`], which adds several campaigns and known findings.
+//! [`gate`], which adds several campaigns and known findings. [`runs`] writes the index of many runs, and [`server`] serves it.
 //!
 //! This crate prints nothing itself: see [`Runner::log`].
 
@@ -13,7 +13,9 @@ pub mod gate;
 mod parallel;
 mod result;
 mod runner;
+pub mod runs;
 mod series;
+pub mod server;
 mod shard;
 
 pub use parallel::{in_parallel, job_count};

@@ -44,6 +44,9 @@ pub struct RunResult {
     /// Why there is no verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// The name of the first anomaly, e.g. `Stale read`.
+    #[serde(skip)]
+    pub anomaly: String,
     /// Whether the options caused `error`, rather than the environment.
     #[serde(skip)]
     pub is_usage_error: bool,
@@ -77,6 +80,7 @@ impl RunResult {
                 .map(|check| Violation::from(check).to_string())
                 .unwrap_or_default(),
             violates: violations(verdict, config.consistency_level()),
+            anomaly: labrys_reports::runs::anomaly(verdict),
             ..RunResult::default()
         }
     }

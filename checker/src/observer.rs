@@ -16,7 +16,7 @@
 //! | `retried-writes` | `12` | number of writes retried after an attempt with an unknown outcome; for reports only |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's, as measured by n1 |
 //! | `finding` | `{"check": "log-matching", "validity": "invalid", "reason": "…"}` | result of a check that is possible only during the run, e.g. by a simulator oracle |
-//! | `run-started` | `{"unix-us": 1795232036000000}` | first event of a real run, with the wall-clock time; a simulated run begins with `leader` |
+//! | `run-started` | `{"unix-us": 1795232036000000, "version": "3.5.1"}` | first event of a real run, with the wall-clock time and the system's version; a simulated run begins with `leader` |
 //! | `stopped-early` | `{"what": "interrupted by SIGTERM after 6.0 s"}` | a signal or `--fail-fast` stopped the run before its time limit |
 //! | `run-ended` | `null` | last event of every run; without it, the history is truncated |
 //!

@@ -237,12 +237,16 @@ impl ActiveRun {
         let Workload { generator, final_generator } = labrys_workloads::build(&config.workload, &options)?;
         let model = labrys_workloads::entry(&config.workload)?.model;
         let schedule = planned(config)?;
+        let version = (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
         let clock = MonotonicClock::start();
         let recorder = Arc::new(Recorder::create(directory.history(), clock)?);
         // Reports use this to place the nodes' logs on the history's clock.
         let unix_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
         let unix_us = Value::Int(i64::try_from(unix_us).unwrap_or(i64::MAX));
-        recorder.record(observed(RUN_STARTED, Value::fields([("unix-us", unix_us)])))?;
+        recorder.record(observed(
+            RUN_STARTED,
+            Value::fields([("unix-us", unix_us), ("version", version.map_or(Value::Nil, Value::from))]),
+        ))?;
         let faults = start_nemesis(config, directory, deployment, &schedule, clock)?;
         let driver: Arc<dyn NemesisDriver> = match &faults {
             Some(driver) => Arc::new(driver.clone()),

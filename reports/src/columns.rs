@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use labrys_checker::verdict::{CheckVerdict, Evidence};
 use labrys_history::Completion;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -14,6 +13,9 @@ use serde_json::{Value, json};
 use crate::describe::{self, display_key, display_name, shortened};
 use crate::facts::{Facts, REASON_LIMIT, outcome};
 use crate::faults::Fault;
+use crate::logs::Logs;
+use crate::nodes::Node;
+use crate::proof::{Proof, Statement, anomaly_name};
 use crate::violations::{Violation, find};
 
 /// Size budget of the string table. It bounds the page when values keep growing, as lists do.
@@ -36,9 +38,12 @@ struct Page<'a> {
     operations: Columns,
     faults: Vec<Value>,
     kinds: Vec<String>,
-    leaders: Vec<(u64, &'a str, Option<i64>)>,
+    nodes: Vec<Value>,
+    has_leaders: bool,
+    /// Non-linearizable partitions, then all other evidence.
     violations: Vec<Value>,
-    broken: Vec<Value>,
+    /// (time, source, text).
+    logs: Vec<(i64, &'a str, &'a str)>,
 }
 
 /// One entry per operation in each column, in order of invocation.
@@ -54,6 +59,8 @@ struct Columns {
     completion: Vec<u64>,
     process: Vec<Value>,
     lane: Vec<u32>,
+    /// Index into `nodes` plus one; 0 if the node is unknown. Empty if no operation has one.
+    node: Vec<u8>,
     f: Vec<u32>,
     /// 0 ok, 1 fail, 2 info.
     outcome: Vec<u8>,
@@ -95,14 +102,18 @@ impl Strings {
 }
 
 /// Returns the timeline's data as JSON that is safe inside a script element.
-pub(crate) fn json(facts: &Facts<'_>) -> String {
+pub(crate) fn json(facts: &Facts<'_>, logs: &Logs<'_>) -> String {
     let functions: Vec<&str> = facts.functions.keys().map(String::as_str).collect();
     let keys: Vec<&str> = facts.keys.iter().map(|key| key.text.as_str()).collect();
     let key_positions: BTreeMap<&str, i64> = keys.iter().copied().zip(0..).collect();
-    let (operations, strings) = columns(facts, &functions, &key_positions);
+    let (mut operations, strings) = columns(facts, &functions, &key_positions);
+    if facts.nodes.of_operation.iter().any(Option::is_some) {
+        operations.node =
+            facts.nodes.of_operation.iter().map(|node| node.map_or(0, |node| node + 1)).collect();
+    }
     let violations = facts.violations.iter().take(VIOLATIONS_LIMIT);
-    let evidence = facts.inputs.verdict.checks.iter().flat_map(CheckVerdict::all_evidence);
-    let statements = evidence.filter_map(Evidence::statement);
+    let violations = violations.map(|violation| violation_row(facts, &key_positions, violation));
+    let statements = facts.statements.iter().map(|statement| statement_row(facts, &key_positions, statement));
     let page = Page {
         end: facts.end_ns,
         measured: facts.times == describe::Times::Measured,
@@ -112,9 +123,14 @@ pub(crate) fn json(facts: &Facts<'_>) -> String {
         operations,
         faults: facts.faults.iter().map(|fault| fault_row(facts, fault)).collect(),
         kinds: facts.fault_kinds.iter().map(display_name).collect(),
-        leaders: facts.leaders.iter().map(|seen| (seen.time_ns, seen.node.as_str(), seen.term)).collect(),
-        violations: violations.map(|violation| violation_row(facts, &key_positions, violation)).collect(),
-        broken: statements.take(VIOLATIONS_LIMIT).map(|statement| broken_row(facts, statement)).collect(),
+        nodes: facts.nodes.list.iter().map(node_row).collect(),
+        has_leaders: facts.nodes.has_leaders,
+        violations: violations.chain(statements).collect(),
+        logs: logs
+            .lines
+            .iter()
+            .map(|line| (line.time_ns, line.source.as_str(), line.text.as_str()))
+            .collect(),
         keys,
     };
     match serde_json::to_string(&page) {
@@ -123,7 +139,7 @@ pub(crate) fn json(facts: &Facts<'_>) -> String {
     }
 }
 
-fn script_safe(json: &str) -> String {
+pub(crate) fn script_safe(json: &str) -> String {
     labrys_sanitize::text::json(json).replace('<', "\\u003c")
 }
 
@@ -215,7 +231,9 @@ fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Viol
         "title": key.map_or_else(|| "the history".to_owned(), |key| format!("key {key}")),
         "reason": shortened(&violation.partition.reason, REASON_LIMIT),
         "end": violation.prefix_end_ns,
-        "prefix_end": proof.prefix_end,
+        "flag": "not linearizable from here on",
+        "violates": true,
+        "proof": proof_rows(&violation.shown),
         "operation": position(proof.operation),
         "window": violation.window_ns,
         "state": shortened(&proof.state, 200),
@@ -226,16 +244,42 @@ fn violation_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, violation: &Viol
     })
 }
 
-/// Encodes a violated invariant: its message, the times of its events, and the positions of the operations among them.
-fn broken_row(facts: &Facts<'_>, (what, events): (&str, Vec<u64>)) -> Value {
-    let events = || events.iter().copied();
-    let times = events().filter_map(|index| facts.inputs.history.event(index)).map(|event| event.time_ns);
-    let operations = events().filter_map(|index| find(&facts.operations, index));
+/// Encodes a violated invariant or an anomaly like a violation that has no linearization.
+fn statement_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, statement: &Statement<'_>) -> Value {
+    let proof = &statement.proof;
+    let mut of_operations = proof.operations.iter().map(|shown| facts.operations[shown.position].key());
+    let shared = of_operations.next().flatten().filter(|first| of_operations.all(|key| key == Some(*first)));
+    let title = match statement.evidence {
+        labrys_checker::verdict::Evidence::Anomaly(anomaly) => display_name(&anomaly.name),
+        _ if statement.check.reason.contains(statement.what) => anomaly_name(statement.check),
+        _ => display_name(&statement.check.checker),
+    };
     json!({
-        "what": shortened(what, 300),
-        "times": times.collect::<Vec<_>>(),
-        "operations": operations.collect::<Vec<_>>(),
+        "key": shared.and_then(|key| keys.get(display_key(key).as_str()).copied()).unwrap_or(-1),
+        "title": title,
+        "reason": shortened(statement.what, 300),
+        "end": proof.at_ns,
+        "flag": title,
+        "violates": statement.is_violation,
+        "proof": proof_rows(proof),
+        "operation": -1,
+        "window": proof.window_ns(facts.end_ns),
+        "steps": [],
+        "candidates": [],
     })
+}
+
+/// Encodes a proof as (position, description) of each operation.
+fn proof_rows(proof: &Proof) -> Vec<(usize, &str)> {
+    proof.operations.iter().map(|shown| (shown.position, shown.description.as_str())).collect()
+}
+
+fn node_row(node: &Node) -> Value {
+    let spans = node
+        .spans
+        .iter()
+        .map(|span| (span.state.class(), span.from_ns, span.to_ns, shortened(&span.label, 200)));
+    json!({ "name": node.name, "spans": spans.collect::<Vec<_>>() })
 }
 
 #[cfg(test)]

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use labrys_checker::transactions::Counterexample;
-use labrys_checker::verdict::{Candidate, Evidence, MinimalHistory, MinimalOperation, Verdict};
+use labrys_checker::verdict::{
+    Candidate, Evidence, MinimalHistory, MinimalOperation, NonLinearizable, Verdict,
+};
 use labrys_history::{Event, EventKind, History, Value, write_edn};
 
 use crate::ci::evidence_text;
@@ -61,6 +63,13 @@ pub fn diagram(minimal: &MinimalHistory, history: &History) -> String {
         let _ = writeln!(text, "… and {}", plural(hidden.len() as u64, "more operation"));
     }
     text
+}
+
+/// Like [`diagram`], but a long counterexample is reduced to a few operations and a summary of the others. `reason` is the explanation of
+/// its partition. Returns `None` if the evidence has no counterexample.
+pub(crate) fn abridged(proof: &NonLinearizable, reason: &str, history: &History) -> Option<String> {
+    let (kept, omitted) = crate::proof::abridge(proof.minimal.as_ref()?, proof.operation, reason);
+    Some(diagram(&kept, history) + &omitted.map(|omitted| omitted + "\n").unwrap_or_default())
 }
 
 /// Horizontal layout of the diagram.

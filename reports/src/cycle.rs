@@ -1,94 +1,138 @@
-//! Draws a dependency cycle as a column of transactions, joined by arrows that are labelled with their reasons. The last arrow leads back
-//! to the first transaction.
+//! Draws a dependency cycle as a column of transactions, one micro-operation per line. Each edge has the colour of its kind and joins the
+//! two micro-operations that cause it, as in Elle. The last edge leads back to the first transaction.
 //!
 //! The SVG fits a phone's screen and inherits the page's colours and fonts, so it cannot stand alone. Text is wrapped here because SVG does
 //! not wrap.
 
-use labrys_checker::verdict::IsolationAnomaly;
+use labrys_checker::verdict::{IsolationAnomaly, TransactionDependency};
 use maud::{Markup, html};
 
 use crate::describe::{clean, display_name, plural, wrapped};
 use crate::lamport::head;
 use crate::plots::px;
+use crate::proof::OPERATIONS_LIMIT;
+use crate::violations::key_text;
 
-const WIDTH_PX: f64 = 340.0;
-const BOX_PX: f64 = 20.0;
-/// X coordinates of the forward arrows and of the returning arrow.
-const ARROW_PX: f64 = 36.0;
-const BACK_PX: f64 = 8.0;
-const LINE_PX: f64 = 16.0;
+const WIDTH_PX: f64 = 384.0;
+/// X coordinates of the boxes' edges.
+const LEFT_PX: f64 = 24.0;
+const RIGHT_PX: f64 = 344.0;
+const LINE_PX: f64 = 17.0;
 const MARGIN_PX: f64 = 8.0;
-/// Maximum characters per line, and lines per label.
+/// Maximum characters per line, lines per label, and micro-operations per transaction.
 const MAX_LINE_CHARS: usize = 40;
 const MAX_LINES: usize = 6;
-/// Maximum length of a cycle that is drawn. Longer cycles are only described in text.
-const MAX_TRANSACTIONS: usize = 12;
+const MAX_STEPS: usize = 24;
 
 /// A transaction and its dependency on the next one.
-struct Row {
+struct Row<'a> {
     name: String,
-    description: Vec<String>,
+    steps: Vec<String>,
+    dependency: &'a TransactionDependency,
     reason: Vec<String>,
-    /// Y coordinates of the box's top and bottom, and of the arrow's tip.
+    /// Y coordinates of the box's top and bottom, and of the end of the reason below it.
     top: f64,
     bottom: f64,
     end: f64,
 }
 
-/// Draws the anomaly's cycle. Returns `None` if it has none, or if it is too long.
-pub(crate) fn svg(anomaly: &IsolationAnomaly) -> Option<Markup> {
-    let rows = rows(anomaly);
-    let (first, last) = (rows.first()?, rows.last()?);
-    if rows.len() > MAX_TRANSACTIONS {
+impl Row<'_> {
+    /// Returns the Y coordinate of a micro-operation's centre, or of the heading's for `None`.
+    fn y(&self, step: Option<usize>) -> f64 {
+        self.top + LINE_PX * step.map_or(0.75, |step| step as f64 + 1.75)
+    }
+
+    /// Returns the micro-operation at one end of a data dependency. `end` is 0 for its source and 1 for its target.
+    fn step(&self, dependency: &TransactionDependency, end: usize) -> Option<usize> {
+        let is_read = matches!(dependency.kind.as_str(), "ww" | "wr" | "rw")
+            .then(|| dependency.kind.as_bytes()[end] == b'r')?;
+        let key = format!("{} ", key_text(&dependency.key)?);
+        let candidates = self.steps.iter().enumerate().filter_map(|(position, step)| {
+            let (verb, rest) = step.split_once(' ')?;
+            Some((position, rest.strip_prefix(&key).filter(|_| (verb == "read") == is_read)?))
+        });
+        // Of several writes to the key, prefer the one whose value the reason names.
+        let is_named = |value: &str| dependency.reason.split([' ', ',']).any(|word| word == value);
+        candidates.min_by_key(|(_, value)| !is_named(value)).map(|(position, _)| position)
+    }
+}
+
+/// Draws the anomaly's cycle. `place` describes where an operation ran. Returns `None` if there is no cycle, or if it is too long.
+pub(crate) fn svg(anomaly: &IsolationAnomaly, place: impl Fn(u64) -> String) -> Option<Markup> {
+    if anomaly.transactions.len() > OPERATIONS_LIMIT {
         return None;
     }
-    let (height, back) = (last.end + 2.0, first.top + LINE_PX);
+    let rows = rows(anomaly, place);
+    let height = rows.last()?.end;
     let label = format!("{} of {}", display_name(&anomaly.name), plural(rows.len() as u64, "transaction"));
-    let return_path = format!("V{}H{}V{}H{}", px(last.end), px(BACK_PX), px(back), px(BOX_PX));
     Some(html! {
         svg.cycle viewBox=(format!("0 0 {WIDTH_PX} {height}")) width=(WIDTH_PX) height=(height) role="img" aria-label=(label) {
-            @for (number, row) in (1..).zip(&rows) {
-                rect x=(px(BOX_PX)) y=(px(row.top)) width=(px(WIDTH_PX - BOX_PX - 1.0)) height=(px(row.bottom - row.top)) rx="4" {}
-                text.name x=(px(BOX_PX + MARGIN_PX)) y=(px(row.top + LINE_PX)) { (row.name) }
-                (lines("what", &row.description, BOX_PX + MARGIN_PX, row.top + LINE_PX))
-                @if number < rows.len() {
-                    path d=(format!("M{} {}V{}", px(ARROW_PX), px(row.bottom), px(row.end))) {}
-                    path.head d=(head((ARROW_PX, row.bottom), (ARROW_PX, row.end))) {}
-                } @else {
-                    path d=(format!("M{} {}{return_path}", px(ARROW_PX), px(row.bottom))) {}
-                    path.head d=(head((BACK_PX, back), (BOX_PX, back))) {}
-                }
-                (lines("reason", &row.reason, ARROW_PX + 2.0 * MARGIN_PX, row.bottom + MARGIN_PX / 2.0))
+            @for row in &rows {
+                rect.box x=(LEFT_PX) y=(px(row.top)) width=(RIGHT_PX - LEFT_PX) height=(px(row.bottom - row.top)) rx="4" {}
+            }
+            @for number in 0..rows.len() { (edge(&rows, number)) }
+            @for row in &rows {
+                text.name x=(LEFT_PX + MARGIN_PX) y=(px(row.top + LINE_PX)) { (row.name) }
+                (lines("what", &row.steps, row.top + LINE_PX))
+                g class=(kind(row.dependency)) { (lines("reason", &row.reason, row.bottom + MARGIN_PX / 2.0)) }
             }
         }
     })
 }
 
-fn rows(anomaly: &IsolationAnomaly) -> Vec<Row> {
-    let number = anomaly.dependencies.len();
-    let mut rows: Vec<Row> = Vec::new();
-    for (place, (transaction, dependency)) in
+fn kind(dependency: &TransactionDependency) -> &'static str {
+    ["ww", "wr", "rw"].into_iter().find(|kind| *kind == dependency.kind).unwrap_or("order")
+}
+
+/// Draws the edge from transaction `number` to the next: on the right in one of two alternating tracks, or on the left if it leads back.
+fn edge(rows: &[Row<'_>], number: usize) -> Markup {
+    let (source, target) = (&rows[number], &rows[(number + 1) % rows.len()]);
+    let dependency = source.dependency;
+    let ends = [(source, source.step(dependency, 0)), (target, target.step(dependency, 1))];
+    // The offsets separate two edges that meet in one micro-operation.
+    let (from, to) = (source.y(ends[0].1) + 3.0, target.y(ends[1].1) - 3.0);
+    let (side, track) = match number + 1 == rows.len() {
+        true => (LEFT_PX, LEFT_PX - 20.0),
+        false => (RIGHT_PX, RIGHT_PX + 20.0 + 14.0 * (number % 2) as f64),
+    };
+    html! {
+        g class=(kind(dependency)) {
+            @for (row, step) in ends.iter().filter(|(_, step)| step.is_some()) {
+                rect.step x=(LEFT_PX) y=(px(row.y(*step) - LINE_PX / 2.0)) width=(RIGHT_PX - LEFT_PX) height=(LINE_PX) {}
+            }
+            path d=(format!("M{side} {}H{track}V{}H{side}", px(from), px(to))) {}
+            path.head d=(head((track, to), (side, to))) {}
+        }
+    }
+}
+
+fn rows(anomaly: &IsolationAnomaly, place: impl Fn(u64) -> String) -> Vec<Row<'_>> {
+    let total = anomaly.dependencies.len();
+    let mut rows: Vec<Row<'_>> = Vec::new();
+    for (number, (transaction, dependency)) in
         (1..).zip(anomaly.transactions.iter().zip(&anomaly.dependencies))
     {
-        let description = wrapped(&clean(&transaction.description), MAX_LINE_CHARS, MAX_LINES);
-        // The arrow already shows the order.
-        let rest = format!(", so T{place} comes before T{}", place % number + 1);
+        let one_line = |text: &str| wrapped(&clean(text), MAX_LINE_CHARS, 1).concat();
+        let steps: Vec<String> = transaction.description.splitn(MAX_STEPS, ", ").map(one_line).collect();
+        // The edge already shows the order.
+        let rest = format!(", so T{number} comes before T{}", number % total + 1);
         let why = dependency.reason.strip_suffix(rest.as_str()).unwrap_or(&dependency.reason);
-        let reason = wrapped(&clean(&format!("{why} ({})", dependency.kind)), MAX_LINE_CHARS, MAX_LINES);
+        let reason = wrapped(&clean(&format!("{}: {why}", dependency.kind)), MAX_LINE_CHARS + 6, MAX_LINES);
         let top = rows.last().map_or(1.0, |row| row.end);
-        let bottom = top + LINE_PX * (description.len() + 1) as f64 + MARGIN_PX;
+        let bottom = top + LINE_PX * (steps.len() + 1) as f64 + MARGIN_PX;
         let end = bottom + LINE_PX * reason.len() as f64 + 2.0 * MARGIN_PX;
-        let name = format!("T{place} = #{}", transaction.operation);
-        rows.push(Row { name, description, reason, top, bottom, end });
+        let name =
+            one_line(&format!("T{number} = #{}  {}", transaction.operation, place(transaction.operation)));
+        rows.push(Row { name, steps, dependency, reason, top, bottom, end });
     }
     rows
 }
 
 /// Draws lines of text below `top`.
-fn lines(class: &str, lines: &[String], x: f64, top: f64) -> Markup {
+fn lines(class: &str, lines: &[String], top: f64) -> Markup {
     html! {
         @for (number, line) in (1_u32..).zip(lines) {
-            text class=(class) x=(px(x)) y=(px(top + LINE_PX * f64::from(number))) { (line) }
+            text class=(class) x=(LEFT_PX + MARGIN_PX) y=(px(top + LINE_PX * f64::from(number))) { (line) }
         }
     }
 }

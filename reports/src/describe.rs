@@ -21,7 +21,22 @@ pub(crate) fn label(operation: &Operation) -> String {
         "write" => "w",
         other => other,
     };
-    format_operation(operation, name, "→")
+    micro_operations(operation).unwrap_or_else(|| format_operation(operation, name, "→"))
+}
+
+/// Formats a transaction as `r 3 [1 2], append 4 7`. Returns `None` for other operations.
+fn micro_operations(operation: &Operation) -> Option<String> {
+    let (steps, mark) = match operation.completion() {
+        _ if operation.f() != "txn" => return None,
+        Completion::Ok { value, .. } => (value, ""),
+        Completion::Fail { .. } => (operation.value(), " ✗"),
+        Completion::Info { .. } => (operation.value(), " ?"),
+    };
+    let step = |step: &Value| match step.as_sequence()? {
+        [f, key, value] => Some(format!("{} {key} {value}", f.as_text()?)),
+        _ => None,
+    };
+    Some(steps.as_sequence()?.iter().map(step).collect::<Option<Vec<_>>>()?.join(", ") + mark)
 }
 
 /// Describes an operation in full: `write 3`, `read → 1`, `cas 1 → 2 ✗`.

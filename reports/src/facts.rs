@@ -11,6 +11,8 @@ use crate::Inputs;
 use crate::describe::{Times, display_key, display_name, shortened};
 use crate::faults::{Clocks, Fault, Leader, Observation, faults, observations};
 use crate::lanes::Lanes;
+use crate::nodes::{Nodes, Sources};
+use crate::proof::{Proof, Statement, statements};
 use crate::violations::{Violation, key_text, violations};
 
 /// The order of outcomes in every table and plot.
@@ -38,7 +40,9 @@ pub(crate) struct Facts<'a> {
     pub functions: BTreeMap<String, FunctionFacts>,
     /// In order of first appearance in the history.
     pub keys: Vec<KeyFacts>,
+    pub nodes: Nodes,
     pub violations: Vec<Violation<'a>>,
+    pub statements: Vec<Statement<'a>>,
     /// The time of the last event.
     pub end_ns: u64,
     pub times: Times,
@@ -70,7 +74,12 @@ impl<'a> Facts<'a> {
         let (leaders, clocks, observations) = observations(history);
         let faults = faults(history);
         let kinds: BTreeSet<&String> = faults.iter().map(|fault| &fault.kind).collect();
+        let names = &inputs.run.nodes;
+        let sources =
+            Sources { history, operations: &operations, faults: &faults, leaders: &leaders, names, end_ns };
         Facts {
+            nodes: Nodes::of(&sources),
+            statements: statements(inputs.verdict, history, &operations),
             lanes: Lanes::new(&operations, inputs.run.concurrency),
             fault_kinds: kinds.into_iter().cloned().collect(),
             faults,
@@ -107,6 +116,31 @@ impl<'a> Facts<'a> {
     /// Returns the index of the fault's kind in `fault_kinds`.
     pub fn kind_of(&self, fault: &Fault) -> usize {
         self.fault_kinds.binary_search(&fault.kind).unwrap_or(0)
+    }
+
+    /// Returns the faults that overlap an interval, except those known to have had no effect.
+    pub fn faults_during(&self, from_ns: u64, to_ns: u64) -> Vec<&Fault> {
+        let overlaps = |fault: &&Fault| fault.apply_ns <= to_ns && fault.end_ns(u64::MAX) >= from_ns;
+        self.faults.iter().filter(overlaps).filter(|fault| fault.took_effect != Some(false)).collect()
+    }
+
+    /// Returns the proofs of all violations, in the order of the page.
+    pub fn proofs(&self) -> impl Iterator<Item = &Proof> {
+        let others = self.statements.iter().filter(|statement| statement.is_violation);
+        self.violations
+            .iter()
+            .map(|violation| &violation.shown)
+            .chain(others.map(|statement| &statement.proof))
+    }
+
+    /// Returns the name of the anomaly that [`Facts::reason`] describes, or a phrase for the other verdicts.
+    pub fn headline(&self) -> String {
+        let verdict = self.inputs.verdict;
+        match verdict.validity {
+            Validity::Valid => "No violation found".to_owned(),
+            Validity::Unknown => "Not decided".to_owned(),
+            Validity::Invalid => crate::runs::anomaly(verdict),
+        }
     }
 
     /// Summarizes the verdict in one sentence: the first reason among the checks with the worst result, or the list of checks that passed.

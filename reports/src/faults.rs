@@ -4,7 +4,7 @@
 //! its `undo` action. Other tools record no `action` field: following Jepsen, `start…` counts as apply, `stop…` as undo, and anything else
 //! as an instantaneous fault.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{Event, History, Process, Value};
 
@@ -19,6 +19,8 @@ pub(crate) struct Fault {
     pub kind: String,
     pub what: String,
     pub nodes: Vec<String>,
+    /// The links that drop packets, as (sender, receiver).
+    pub cut: BTreeSet<(String, String)>,
     /// Whether it took effect; `None` if the history does not say.
     pub took_effect: Option<bool>,
     pub evidence: String,
@@ -34,6 +36,11 @@ impl Fault {
     /// Returns the end of the fault's interval, or `history_end_ns` if it was never undone.
     pub fn end_ns(&self, history_end_ns: u64) -> u64 {
         self.undone_ns.or(self.undo_ns).unwrap_or(history_end_ns)
+    }
+
+    /// Returns whether packets from one endpoint to another are dropped.
+    pub fn drops(&self, from: &str, to: &str) -> bool {
+        self.cut.contains(&(from.to_owned(), to.to_owned()))
     }
 
     /// Formats whether the fault took effect: `yes`, `no` or `unknown`.
@@ -147,6 +154,9 @@ fn update(fault: &mut Fault, event: &Event) {
     if let Some(nodes) = value.get("nodes").and_then(Value::as_sequence) {
         fault.nodes = nodes.iter().map(plain).collect();
     }
+    fault.cut.extend(
+        cut_links(value).into_iter().map(|(from, to)| (display_name(plain(from)), display_name(plain(to)))),
+    );
     if let Some(Value::Bool(took_effect)) = value.get("took_effect").or_else(|| value.get("bit")) {
         fault.took_effect = Some(fault.took_effect == Some(true) || *took_effect);
     }
@@ -159,6 +169,25 @@ fn update(fault: &mut Fault, event: &Event) {
             fault.errors.push(error);
         }
     }
+}
+
+/// Returns the links that a nemesis event cuts, as (sender, receiver). Jepsen records them as `[:isolated {receiver #{sender …}}]`.
+fn cut_links(value: &Value) -> Vec<(&Value, &Value)> {
+    if let Some([tag, Value::Map(grudge)]) = value.as_sequence()
+        && tag.as_text() == Some("isolated")
+    {
+        let links = grudge.iter().flat_map(|(receiver, senders)| {
+            let senders = if let Value::Set(senders) = senders {
+                &senders[..]
+            } else {
+                senders.as_sequence().unwrap_or_default()
+            };
+            senders.iter().map(move |sender| (sender, receiver))
+        });
+        return links.collect();
+    }
+    let links = value.get("cut").and_then(Value::as_sequence).unwrap_or_default().iter();
+    links.filter_map(|link| Some((link.as_sequence()?.first()?, link.as_sequence()?.get(1)?))).collect()
 }
 
 /// Each node's clock samples: (time in nanoseconds, offset from the host clock in microseconds).
@@ -174,6 +203,8 @@ pub(crate) fn observations(history: &History) -> (Vec<Leader>, Clocks, Vec<Obser
                 let node = display_name(plain(value.get("node").unwrap_or(value)));
                 leaders.push(Leader { time_ns, node, term: value.get("term").and_then(Value::as_int) });
             }
+            // `crate::nodes` and `crate::logs` read these.
+            "role" | "run-started" => {}
             "clock" => {
                 let offset_us = value.get("offset-us").and_then(Value::as_int);
                 if let (Some(node), Some(offset_us)) = (value.get("node"), offset_us) {

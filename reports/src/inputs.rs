@@ -21,6 +21,20 @@ pub struct Inputs<'a> {
 pub struct RunDescription {
     /// The name of the test, e.g. `register`, or of the file that was checked.
     pub name: String,
+    /// The system under test, with its version if that is known. Empty for an imported history.
+    pub system: String,
+    /// The defects that were enabled in the system.
+    pub defects: Vec<String>,
+    /// The workload.
+    pub workload: String,
+    /// The names of the nodes.
+    pub nodes: Vec<String>,
+    /// Where the nodes ran, e.g. `simulated`.
+    pub testbed: String,
+    /// The requested fault kinds.
+    pub faults: Vec<String>,
+    /// The nodes' log files. Only the HTML report reads them.
+    pub logs: Vec<NodeLog>,
     /// Path of the history file if event `index` is on line `index + 1`; otherwise empty.
     pub history: String,
     /// Start time, formatted for display: `2026-11-21T03:33:56Z`. Empty if unknown.
@@ -38,4 +52,15 @@ pub struct RunDescription {
     pub files: Vec<(String, String)>,
     /// Versions of Labrys, the system under test and the kernel, as (name, version).
     pub versions: Vec<(String, String)>,
+}
+
+/// A log file of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeLog {
+    /// The node's name.
+    pub node: String,
+    /// The file's path relative to the report.
+    pub path: String,
+    /// The file's contents.
+    pub text: String,
 }

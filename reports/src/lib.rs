@@ -5,7 +5,7 @@
 //! another release or names operations that the history lacks.
 //!
 //! Start with [`Inputs`]. The `facts` module indexes them once for [`report`] (the HTML page and SVG files) and [`summary`] (terminal
-//! text). For pipelines, [`ci::Suite`] turns them into test cases.
+//! text). For pipelines, [`ci::Suite`] turns them into test cases. [`runs`] has the pages about several runs.
 //!
 //! Invariants:
 //! - Output is deterministic: it depends on no clock, randomness or hash order.
@@ -28,15 +28,21 @@ mod inputs;
 pub mod lamport;
 mod lanes;
 mod latency;
+mod logs;
+mod nodes;
 mod page;
+mod partition;
 mod picture;
 mod plots;
+mod proof;
 mod rate;
 pub mod report;
+pub mod runs;
 pub mod summary;
 mod surviving;
+mod total;
 mod violations;
 
 pub use describe::wrapped;
-pub use inputs::{Inputs, RunDescription};
+pub use inputs::{Inputs, NodeLog, RunDescription};
 pub use surviving::linearizations;

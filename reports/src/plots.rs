@@ -38,13 +38,19 @@ pub(crate) const LINES: [RGBColor; 6] = [
     RGBColor(33, 118, 174),
     RGBColor(110, 110, 30),
 ];
-/// Colours of fault kinds.
-pub(crate) const SHADES: [RGBColor; 5] = [
+/// Colours of fault kinds, one for each family of the nemesis. `assets/report.css` has the same hues.
+pub(crate) const SHADES: [RGBColor; 11] = [
     RGBColor(226, 88, 75),
     RGBColor(134, 112, 208),
     RGBColor(88, 98, 112),
     RGBColor(60, 150, 150),
     RGBColor(176, 140, 20),
+    RGBColor(40, 110, 210),
+    RGBColor(70, 150, 50),
+    RGBColor(205, 70, 170),
+    RGBColor(235, 125, 20),
+    RGBColor(125, 80, 50),
+    RGBColor(40, 40, 130),
 ];
 
 /// Dark-theme replacements for the colours that would be hard to see on a dark background.
@@ -115,7 +121,7 @@ pub(crate) struct Panel {
     pub title: &'static str,
     /// Formats a y-axis tick.
     pub label: fn(&f64) -> String,
-    /// Whether this is the bottom panel, which carries the time axis label and the fault legend.
+    /// Whether this is the bottom panel, which carries the fault legend.
     pub is_bottom: bool,
 }
 
@@ -142,13 +148,10 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
         .bold_line_style(GRID)
         .axis_style(FOREGROUND)
         .label_style(text(12))
-        .x_label_formatter(&|seconds| rounded(*seconds).to_string())
+        .x_label_formatter(&|seconds| format!("{} s", rounded(*seconds)))
         .y_label_formatter(&panel.label)
         .x_labels(12)
         .y_labels(6);
-    if panel.is_bottom {
-        mesh.x_desc("seconds since the start").axis_desc_style(text(12));
-    }
     mesh.draw()?;
     area.draw(&Text::new(panel.title, (MARGIN_PX + LABELS_PX, 9), text(14)))?;
     if panel.is_bottom {
@@ -160,10 +163,10 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
 /// Draws the legend of fault kinds below the axes.
 fn fault_legend(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
     let (mut x, y) = (MARGIN_PX + LABELS_PX, area.dim_in_pixel().1 as i32 - 14);
-    for (kind, colour) in facts.fault_kinds.iter().zip(SHADES) {
+    for (kind, colour) in facts.fault_kinds.iter().zip(SHADES.iter().cycle()).take(2 * SHADES.len()) {
         area.draw(&Rectangle::new([(x, y - 5), (x + 16, y + 6)], colour.mix(0.35).filled()))?;
         let caption = shortened(kind, 14);
-        let width = 34 + 7 * caption.chars().count() as i32;
+        let width = 30 + 7 * caption.chars().count() as i32;
         area.draw(&Text::new(caption, (x + 22, y - 6), text(12)))?;
         x += width;
     }

@@ -1,5 +1,5 @@
-//! Renders and writes the files of a report: `index.html`, `timeline.svg`, `latency.svg`, `rate.svg` and, if clocks were observed,
-//! `clock.svg`.
+//! Renders and writes the files of a report: `index.html`, `timeline.svg`, `latency.svg`, `rate.svg`, and where they apply, `clock.svg`
+//! and `total.svg`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use labrys_sanitize::fs;
 use thiserror::Error;
 
 use crate::facts::Facts;
-use crate::{Inputs, clock, latency, page, picture, rate};
+use crate::{Inputs, clock, latency, page, picture, rate, total};
 
 /// An error from rendering or writing a report.
 #[derive(Debug, Error)]
@@ -44,6 +44,8 @@ pub struct Rendered {
     pub rate_svg: String,
     /// The nodes' clock offsets over time, if they were observed.
     pub clock_svg: Option<String>,
+    /// The sum of the balances over time, if the workload is a bank.
+    pub total_svg: Option<String>,
 }
 
 /// Renders a report in memory.
@@ -55,6 +57,7 @@ pub fn render(inputs: &Inputs<'_>) -> Result<Rendered, ReportError> {
         latency_svg: latency::svg(&facts)?,
         rate_svg: rate::svg(&facts)?,
         clock_svg: clock::svg(&facts)?,
+        total_svg: total::svg(&facts)?,
     };
     rendered.index_html = page::html(&facts, &rendered);
     Ok(rendered)
@@ -75,6 +78,7 @@ pub fn write(directory: &Path, inputs: &Inputs<'_>) -> Result<PathBuf, ReportErr
         ("latency.svg", Some(&rendered.latency_svg)),
         ("rate.svg", Some(&rendered.rate_svg)),
         ("clock.svg", rendered.clock_svg.as_ref()),
+        ("total.svg", rendered.total_svg.as_ref()),
     ];
     for (name, content) in files {
         let path = directory.join(name);

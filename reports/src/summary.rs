@@ -7,7 +7,6 @@ use std::path::Path;
 
 use labrys_checker::invariants::KindCoverage;
 use labrys_checker::statistics::Statistics;
-use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{CheckVerdict, Evidence, IsolationAnomaly, NonLinearizable, Validity};
 use labrys_sanitize::text;
 
@@ -15,6 +14,7 @@ use crate::Inputs;
 use crate::counterexample;
 use crate::describe::{Times, clean, count, display_name, plural, shortened};
 use crate::facts::{Facts, OUTCOMES, REASON_LIMIT};
+use crate::proof::{Proof, is_violation};
 use crate::surviving;
 use crate::violations::{Violation, faults_before, place};
 
@@ -174,10 +174,12 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
     if let Some(minimal) = &proof.minimal {
         let few = counterexample::caption_subject(minimal);
         let _ = writeln!(out, "  {few} not linearizable (the distances are not to scale):");
-        for line in counterexample::diagram(minimal, facts.inputs.history).lines() {
+        let diagram = counterexample::abridged(proof, &violation.partition.reason, facts.inputs.history);
+        for line in diagram.unwrap_or_default().lines() {
             let _ = writeln!(out, "    {line}");
         }
     }
+    served(out, facts, &violation.shown);
     if let Some(faults) = faults_before(proof, &facts.operations, &facts.faults) {
         let _ = writeln!(out, "  {faults}");
     }
@@ -239,6 +241,30 @@ fn explanation(out: &mut String, facts: &Facts<'_>, violation: &Violation<'_>, p
     }
     configurations(out, proof);
     missing_parts(out, proof);
+}
+
+/// Names the node that served each operation of a proof, and its state at that time.
+fn served(out: &mut String, facts: &Facts<'_>, proof: &Proof) {
+    let mut groups: Vec<(String, Vec<String>)> = Vec::new();
+    for shown in &proof.operations {
+        let Some(node) = facts.nodes.serving(shown.position) else { continue };
+        let operation = &facts.operations[shown.position];
+        let from_ns = operation.invoke_time_ns();
+        let state = facts.nodes.describe(node, from_ns, operation.completion().time_ns().unwrap_or(from_ns));
+        let server = if state.is_empty() {
+            node.name.clone()
+        } else {
+            format!("{} ({})", node.name, one_line(&state))
+        };
+        let index = format!("#{}", operation.invoke_index());
+        match groups.iter_mut().find(|(known, _)| *known == server) {
+            Some((_, indices)) => indices.push(index),
+            None => groups.push((server, vec![index])),
+        }
+    }
+    for (server, indices) in groups {
+        let _ = writeln!(out, "  {server} served {}.", indices.join(", "));
+    }
 }
 
 /// Lists the alternative configurations, one per line. Only the report shows their candidates.
@@ -362,10 +388,9 @@ fn others(out: &mut String, facts: &Facts<'_>) {
 fn anomalies(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     let (mut anomalies, mut allowed) = (Vec::new(), BTreeSet::new());
     for check in &facts.inputs.verdict.checks {
-        let level = check.statistics.get("level").and_then(|name| Level::named(name.as_str()?));
         for evidence in &check.evidence {
             let Evidence::Anomaly(anomaly) = evidence else { continue };
-            if check.validity != Validity::Valid && level.is_none_or(|level| level.is_violated_by(evidence)) {
+            if is_violation(check, evidence) {
                 anomalies.push(anomaly);
             } else {
                 allowed.insert(anomaly.name.as_str());

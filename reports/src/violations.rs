@@ -7,9 +7,7 @@ use labrys_sanitize::text;
 use crate::Inputs;
 use crate::describe::{display_key, sentence, shortened};
 use crate::faults::Fault;
-
-/// Number of final linearization steps that the initial time window includes.
-const STEPS_IN_WINDOW: usize = 6;
+use crate::proof::Proof;
 
 /// Maximum number of faults that are named before a violation.
 const FAULTS_NAMED: usize = 5;
@@ -29,7 +27,9 @@ pub(crate) struct Violation<'a> {
     pub key: Option<String>,
     /// End time of the non-linearizable prefix.
     pub prefix_end_ns: u64,
-    /// Time window to display: from the relevant operations to shortly after the prefix.
+    /// The operations that the report shows.
+    pub shown: Proof,
+    /// Time window to display, which contains all of `shown`.
     pub window_ns: (u64, u64),
 }
 
@@ -145,22 +145,7 @@ fn violation<'a>(
         .and_then(|position| operations[position].key())
         .map(display_key)
         .or_else(|| key_text(&partition.key));
-    let window_ns = window(proof, operations, prefix_end_ns);
-    Violation { checker, partition, proof, operation, key, prefix_end_ns, window_ns }
-}
-
-/// Returns the window from the last linearization steps to shortly after the prefix. Long-open (`info`) operations do not widen it; their
-/// bars enter from the left.
-fn window(proof: &NonLinearizable, operations: &[Operation], prefix_end_ns: u64) -> (u64, u64) {
-    let last_steps =
-        proof.longest_linearization.iter().rev().take(STEPS_IN_WINDOW).map(|step| step.operation);
-    let from_ns = last_steps
-        .chain([proof.operation])
-        .filter_map(|index| find(operations, index))
-        .filter(|&position| !matches!(operations[position].completion(), Completion::Info { .. }))
-        .map(|position| operations[position].invoke_time_ns())
-        .min()
-        .unwrap_or(prefix_end_ns);
-    let length_ns = prefix_end_ns.saturating_sub(from_ns).max(12);
-    (from_ns.saturating_sub(length_ns / 12), prefix_end_ns.saturating_add(length_ns / 6))
+    let shown = Proof::of_violation(proof, &partition.reason, operations, prefix_end_ns);
+    let window_ns = shown.window_ns(end_ns);
+    Violation { checker, partition, proof, operation, key, prefix_end_ns, shown, window_ns }
 }

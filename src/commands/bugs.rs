@@ -79,6 +79,9 @@ pub fn run(arguments: &Arguments) -> Outcome {
     }
     let table = markdown(&rows);
     println!("\n{table}");
+    if arguments.out.is_dir() {
+        super::run_output::write_index(&arguments.out);
+    }
     let all = || rows.iter().flat_map(|row| row.runs.iter().chain(&row.controls));
     if let Some(run) = all().find(|run| run.error.is_some()) {
         return Err(Failure::environment(anyhow!("a run ended without a verdict: {run}")));

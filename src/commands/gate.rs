@@ -8,11 +8,12 @@ use labrys_campaign::gate::{
 };
 use labrys_harness::interrupt;
 
-use super::runner;
 use super::series::Limits;
+use super::{run_output, runner};
 use crate::exit::{Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::{Pipeline, PipelineFiles, after_writing};
+use crate::progress;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -142,12 +143,18 @@ fn run_gate(arguments: &GateArguments, queue: Option<&ServerAddr>, pipeline: &mu
         out: out.clone(),
     };
     interrupt::install()?;
+    let budget = file.budget;
     let mut gate = Gate::new(file, &settings, runner()?).map_err(Failure::of_run)?;
+    let progress = progress::Campaign::start(gate.remaining_runs(), budget);
     match queue {
-        Some(queue) => gate.run_on_workers(queue)?,
-        None => gate.run_locally(),
+        Some(queue) => gate.run_on_workers(queue, &|run| progress.add(run))?,
+        None => gate.run_locally(&|run| progress.add(run)),
     }
-    after_writing(gate.write_results(), report(gate.results(), Vec::new(), output.json, path, pipeline))
+    drop(progress);
+    let outcome =
+        after_writing(gate.write_results(), report(gate.results(), Vec::new(), output.json, path, pipeline));
+    run_output::write_index(out);
+    outcome
 }
 
 /// Reads the gate file and applies the limits of the command line.

@@ -1,37 +1,40 @@
-//! `labrys report`: rebuilds the report of a run directory.
+//! `labrys report`: rebuilds the report of a run, or the index of a directory of runs.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::anyhow;
 use labrys_campaign::files::from_here;
-use labrys_checker::verdict::Verdict;
+use labrys_campaign::runs;
+use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::TestConfig;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_harness::runner::check_recorded_run;
 use labrys_history::{ReadOptions, read_history};
-use labrys_reports::{Inputs, report, summary};
+use labrys_reports::{Inputs, summary};
 
-use crate::commands::describe_run;
 use crate::exit::{self, Failure, Outcome};
 
 const EXAMPLES: &str = "\
 Examples:
-  labrys report labrys-runs/latest
-  labrys report labrys-runs/labrys/20261121T033356Z-7
+  labrys report labrys-runs/latest  the report of the newest run
+  labrys report labrys-runs         an index of all runs, with their failures grouped
 
-If the run was interrupted before its verdict, the command checks the history first.
-Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage error or not a run directory, 255 the report cannot be written.";
+If the run was interrupted before its verdict, the command checks the history first. See docs/reports.md.
+Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage error or no run, 255 the report cannot be written. For several runs, the worst counts.";
 
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// Run directory
-    #[arg(value_name = "RUN_DIR")]
-    run_directory: PathBuf,
+    /// Run directory, or a directory of runs
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
 }
 
-pub fn run(arguments: &Arguments) -> Outcome {
-    let directory = RunDirectory::open(&arguments.run_directory).map_err(Failure::usage)?;
+pub fn run(Arguments { directory }: &Arguments) -> Outcome {
+    if directory.is_dir() && !directory.join("test.toml").exists() {
+        return index(directory);
+    }
+    let directory = RunDirectory::open(directory).map_err(Failure::usage)?;
     let config = directory.read_config().map_err(Failure::usage)?;
     let verdict = if directory.verdict().exists() {
         directory.read_verdict().map_err(Failure::usage)?
@@ -42,11 +45,23 @@ pub fn run(arguments: &Arguments) -> Outcome {
     for warning in &history.warnings {
         eprintln!("labrys: warning: {warning}");
     }
-    let run = describe_run(&config, &directory);
+    let run = runs::describe(&config, &directory);
     let inputs = Inputs { history: &history.history, verdict: &verdict, run: &run };
-    let page = report::write(&directory.report(), &inputs).context("writing the report")?;
+    let page = runs::write_report(&config, &directory, &inputs)?;
     print!("{}", summary::text(&inputs, Some(Path::new(&from_here(&page))), exit::colour()));
     Ok(exit::of(verdict.validity))
+}
+
+fn index(root: &Path) -> Outcome {
+    let all = runs::find(root);
+    let Some(worst) = all.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max() else {
+        let hint = "Give a run directory with a test.toml, e.g. labrys-runs/latest, or a directory of runs";
+        return Err(Failure::usage(anyhow!("{} has no runs. {hint}", root.display())));
+    };
+    let page = runs::write_index(root, &all)?;
+    print!("{}", labrys_reports::runs::text(&all));
+    println!("index   {}", from_here(page));
+    Ok(exit::of(worst))
 }
 
 /// Checks the history of a run that ended without a verdict.

@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anyhow::Context;
 use labrys_campaign::files::from_here;
-use labrys_campaign::first_violation;
+use labrys_campaign::{first_violation, runs};
 use labrys_checker::verdict::{Validity, Verdict};
 use labrys_harness::config::{NETNS, TestConfig, TestOptions};
 use labrys_harness::doctor::missing_families;
@@ -16,11 +15,10 @@ use labrys_harness::system::System;
 use labrys_history::{History, ReadOptions, read_history};
 use labrys_nemesis::{Fault, Scheduled};
 use labrys_reports::ci::Suite;
-use labrys_reports::{Inputs, RunDescription, report, summary};
+use labrys_reports::{Inputs, RunDescription, summary};
 use labrys_systems::reference_store;
 use serde_json::json;
 
-use super::describe_run;
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
 use crate::pipeline::Pipeline;
@@ -78,6 +76,14 @@ fn given_to_swarm(options: &TestOptions, system: &System) -> Option<TestOptions>
     (options.swarm == Some(true)).then(|| options.clone().or(system.description.defaults.clone()))
 }
 
+/// Writes the index of the runs in `out`, and prints its path. The runs' verdicts do not depend on it, so an error is only a warning.
+pub fn write_index(out: &Path) {
+    match runs::write_index(out, &runs::find(out)) {
+        Ok(index) => println!("index   {}", from_here(index)),
+        Err(error) => eprintln!("labrys: warning: {error:#}"),
+    }
+}
+
 /// A finished run, loaded from its directory.
 pub struct RecordedRun<'a> {
     config: &'a TestConfig,
@@ -90,13 +96,13 @@ pub struct RecordedRun<'a> {
 impl<'a> RecordedRun<'a> {
     pub fn read(config: &'a TestConfig, directory: &'a RunDirectory) -> anyhow::Result<RecordedRun<'a>> {
         let history = read_history(directory.history(), ReadOptions::default())?.history;
-        let (description, verdict) = (describe_run(config, directory), directory.read_verdict()?);
+        let (description, verdict) = (runs::describe(config, directory), directory.read_verdict()?);
         Ok(RecordedRun { config, directory, description, history, verdict })
     }
 
     /// Writes the HTML report, prints the summary, and returns the verdict's exit code.
     pub fn report(&self, json: bool, pipeline: &mut Pipeline<'_>) -> Outcome {
-        let page = report::write(&self.directory.report(), &self.inputs()).context("writing the report")?;
+        let page = runs::write_report(self.config, self.directory, &self.inputs())?;
         print!("{}", summary::text(&self.inputs(), Some(Path::new(&from_here(&page))), exit::colour()));
         pipeline.add(self.suite());
         if json {

@@ -1,9 +1,9 @@
 //! Many runs of `labrys test` or `labrys sim`: their options, progress and summary.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
+use labrys_campaign::runs::write_list;
 use labrys_campaign::{RunResult, Runner, Seeds, Series, Shard, configure};
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{SIMULATOR, TestConfig, TestOptions};
@@ -119,6 +119,11 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
         let configs = runs.iter().filter_map(|run| Some(configure(options, Seed(run.seed)).ok()?.0));
         run_output::print_coverage(options, &configs.collect::<Vec<_>>(), &system);
     }
+    let campaign = directory.as_ref().map(RunDirectory::campaign);
+    match write_list(&first.out.join(&first.name), options, campaign.as_deref(), &runs) {
+        Ok(()) => run_output::write_index(&first.out),
+        Err(error) => eprintln!("labrys: warning: {error:#}"),
+    }
     if json {
         print_json(&to_json(&runs, first_seed, elapsed, directory.as_ref()))?;
     }
@@ -133,23 +138,15 @@ pub fn run(options: &TestOptions, series: &Series, json: bool, pipeline: &mut Pi
     after_writing(written, outcome)
 }
 
-/// Shows a progress bar, and prints a line for each real run and for each simulated run that is not valid.
+/// Shows the progress, and prints a line for each real run and for each simulated run that is not valid.
 fn execute(options: &TestOptions, series: &Series, runner: &Runner) -> Vec<RunResult> {
-    let total = series.budget.is_none().then(|| series.seeds.remaining());
-    let bar = progress::counter(total, "runs");
-    let failed = AtomicU64::new(0);
-    let runs = runner.run_series(options, series, |run| {
-        let is_valid = run.is(Validity::Valid);
-        if !is_valid {
-            bar.set_message(format!("{} failed", failed.fetch_add(1, Ordering::Relaxed) + 1));
+    let progress = progress::Campaign::start(series.seeds.remaining(), series.budget);
+    runner.run_series(options, series, |run| {
+        if !run.is(Validity::Valid) || !is_simulated(options) {
+            progress::suspend(|| println!("seed {}: {run}", run.seed));
         }
-        if !is_valid || !is_simulated(options) {
-            bar.suspend(|| println!("seed {}: {run}", run.seed));
-        }
-        bar.inc(1);
-    });
-    bar.finish_and_clear();
-    runs
+        progress.add(run);
+    })
 }
 
 /// A series is valid only if it had a run, was not interrupted, and all its runs were valid.

@@ -103,7 +103,7 @@ fn write_run(directory: &RunDirectory, config: &TestConfig, simulated: &Simulate
     directory.write_verdict(&simulated.verdict)?;
     // The diagram needs a second simulation, which a signal would cut short.
     if simulated.verdict.validity == Validity::Invalid && interrupt::received().is_none() {
-        diagram::draw_failure(config, &directory.messages())?;
+        diagram::trace_failure(config, directory)?;
     }
     Ok(())
 }

@@ -70,6 +70,20 @@ impl Campaign {
         self.seeds.remaining() > 0 && self.consecutive_errors < MAX_CONSECUTIVE_ERRORS
     }
 
+    pub fn remaining_runs(&self) -> u64 {
+        self.seeds.remaining()
+    }
+
+    /// Lists the runs that have no directory, for the index.
+    pub fn write_list(&self, runs: &[RunResult]) -> anyhow::Result<()> {
+        crate::runs::write_list(
+            &self.directory,
+            &self.options,
+            Some(&self.directory.join("campaign.toml")),
+            runs,
+        )
+    }
+
     /// Executes one run per job.
     pub fn run_batch(&mut self, runner: &Runner) -> Vec<RunResult> {
         let started = Instant::now();

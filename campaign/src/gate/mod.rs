@@ -24,7 +24,7 @@ use labrys_simulator::failure::Failure as Violation;
 use self::campaign::{Campaign, run_and_prune};
 pub use self::file::GateFile;
 use self::findings::{Day, signature};
-use self::queue::{QueuedResults, QueuedRun};
+use self::queue::QueuedRun;
 use self::results::Status;
 pub use self::results::{FILE, Results};
 pub use self::summary::{Report, Summary};
@@ -32,7 +32,6 @@ use crate::{RunResult, Runner, Seeds, Shard};
 
 /// The largest seed of a gate. The seeds of its runs have six more digits and must fit in 63 bits.
 pub const MAX_SEED: u64 = 9_000_000_000_000;
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The settings of a gate that are not in its file.
 pub struct Settings {
@@ -85,28 +84,21 @@ impl Gate {
     /// Runs the campaigns on this machine until they are done or the budget is spent.
     ///
     /// Every campaign gets a turn before any violation is reproduced, because reproducing is slow. After that, the campaign that has
-    /// used the least time goes next.
-    pub fn run_locally(&mut self) {
+    /// used the least time goes next. `on_result` is called after each run.
+    pub fn run_locally(&mut self, on_result: &dyn Fn(&RunResult)) {
         let (started, budget) = (Instant::now(), self.budget);
         let may_start = || started.elapsed() < budget && interrupt::received().is_none();
         let indices = 0..self.campaigns.len();
         let first_turns: Vec<_> =
-            indices.clone().take_while(|_| may_start()).map(|index| self.turn(index)).collect();
+            indices.clone().take_while(|_| may_start()).map(|index| self.turn(index, on_result)).collect();
         for (index, runs) in first_turns.into_iter().enumerate() {
             self.record(index, runs);
         }
-        let mut logged = started;
         while may_start() {
             let open = indices.clone().filter(|index| self.campaigns[*index].has_more_runs());
             let Some(index) = open.min_by_key(|index| self.campaigns[*index].spent) else { break };
-            let runs = self.turn(index);
+            let runs = self.turn(index, on_result);
             self.record(index, runs);
-            if logged.elapsed() >= PROGRESS_INTERVAL {
-                logged = Instant::now();
-                let runs: usize = self.results.campaigns.values().map(Vec::len).sum();
-                let elapsed = humantime::format_duration(Duration::from_secs(started.elapsed().as_secs()));
-                (self.runner.log)(&format!("{runs} runs after {elapsed}"));
-            }
         }
         self.results.interrupted = interrupt::received().is_some();
     }
@@ -114,20 +106,16 @@ impl Gate {
     /// Queues all runs for workers and waits for their results. New violations are reproduced on this machine.
     ///
     /// The gate must have a test count.
-    pub fn run_on_workers(&mut self, server: &ServerAddr) -> anyhow::Result<()> {
+    pub fn run_on_workers(
+        &mut self,
+        server: &ServerAddr,
+        on_result: &dyn Fn(&RunResult),
+    ) -> anyhow::Result<()> {
         let log = self.runner.log;
         let mut runs: Vec<QueuedRun> = self.campaigns.iter().flat_map(Campaign::queued_runs).collect();
         // All campaigns use the same seeds, so this interleaves them.
         runs.sort_by_key(|run| run.seed);
         log(&format!("queued {} runs for `labrys gate worker`", runs.len()));
-        let mut logged = Instant::now();
-        let on_result = |results: &QueuedResults| {
-            if logged.elapsed() >= PROGRESS_INTERVAL {
-                logged = Instant::now();
-                let invalid = results.values().filter(|run| run.is(Validity::Invalid)).count();
-                log(&format!("{} of {} runs done, {invalid} invalid", results.len(), runs.len()));
-            }
-        };
         let submitted = queue::submit(server, &runs, self.budget, log, on_result);
         let results = tokio::runtime::Runtime::new()?.block_on(submitted)?;
         if results.len() < runs.len() {
@@ -148,15 +136,25 @@ impl Gate {
         &self.results
     }
 
-    /// Writes `gate.json`.
+    /// Returns the number of runs that have not started.
+    pub fn remaining_runs(&self) -> u64 {
+        self.campaigns.iter().map(Campaign::remaining_runs).fold(0, u64::saturating_add)
+    }
+
+    /// Writes `gate.json`, and each campaign's list of runs for the index.
     pub fn write_results(&self) -> anyhow::Result<()> {
-        self.results.write(&self.out)
+        self.results.write(&self.out)?;
+        let mut campaigns = self.campaigns.iter();
+        campaigns.try_for_each(|campaign| campaign.write_list(&self.results.campaigns[&campaign.name]))
     }
 
     /// Executes the next batch of a campaign.
-    fn turn(&mut self, index: usize) -> Vec<RunResult> {
+    fn turn(&mut self, index: usize, on_result: &dyn Fn(&RunResult)) -> Vec<RunResult> {
         let runs = self.campaigns[index].run_batch(&self.runner);
-        runs.iter().for_each(|run| self.log_run(index, run));
+        for run in &runs {
+            self.log_run(index, run);
+            on_result(run);
+        }
         runs
     }
 

@@ -63,14 +63,14 @@ struct Queue {
     log: fn(&str),
 }
 
-/// Queues `runs` and returns their results, or as many as have arrived when the budget is spent or a signal arrives. Calls `on_result` with all
-/// results so far after each one.
+/// Queues `runs` and returns their results, or as many as have arrived when the budget is spent or a signal arrives. Calls `on_result` with the
+/// first result of each run.
 pub async fn submit(
     server: &ServerAddr,
     runs: &[QueuedRun],
     budget: Duration,
     log: fn(&str),
-    on_result: impl FnMut(&QueuedResults),
+    on_result: impl Fn(&RunResult),
 ) -> anyhow::Result<QueuedResults> {
     let queue = Queue::open(server, log).await?;
     // Gates with the same seed can be queued at the same time, so the name is a timestamp.
@@ -262,7 +262,7 @@ impl Queue {
         consumer: &PullConsumer,
         runs: &[QueuedRun],
         results: &mut QueuedResults,
-        mut on_result: impl FnMut(&QueuedResults),
+        on_result: impl Fn(&RunResult),
     ) -> anyhow::Result<()> {
         let mut messages = consumer.messages().await?;
         let expected: BTreeSet<_> = runs.iter().map(|run| (run.campaign.as_str(), run.seed)).collect();
@@ -287,12 +287,14 @@ impl Queue {
                 }
             };
             message.ack().await.map_err(anyhow::Error::from_boxed)?;
-            let known = results.entry((campaign, run.seed)).or_insert_with(|| run.clone());
+            let known = results.entry((campaign, run.seed)).or_insert_with(|| {
+                on_result(&run);
+                run.clone()
+            });
             // If a run has two results, the worse one counts.
             if run.validity > known.validity {
                 *known = run;
             }
-            on_result(results);
         }
         Ok(())
     }

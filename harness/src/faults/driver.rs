@@ -362,7 +362,8 @@ pub fn describe(id: u64, action: Action, resolved: &Fault<Nodes>, report: Option
         ("nodes", Value::Vector(nodes)),
     ];
     if let (Fault::Partition(cut), Action::Apply) = (resolved, action) {
-        let links = cut.links.iter().map(|link| [&link.from, &link.to].map(|end| Value::string(end.as_str())));
+        let links =
+            cut.links.iter().map(|link| [&link.from, &link.to].map(|end| Value::string(end.as_str())));
         fields.push(("cut", Value::Vector(links.map(Value::vector).collect())));
     }
     if let Some(report) = report {

@@ -69,7 +69,9 @@ impl Default for InterpreterConfig {
     fn default() -> InterpreterConfig {
         InterpreterConfig {
             client_threads: 10,
-            nodes: (1..=5).map(|number| (format!("n{number}").into(), format!("10.0.0.{number}:1"))).collect(),
+            nodes: (1..=5)
+                .map(|number| (format!("n{number}").into(), format!("10.0.0.{number}:1")))
+                .collect(),
             operation_timeout: Duration::from_secs(1),
             seed: Seed(0),
         }

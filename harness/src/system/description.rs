@@ -98,6 +98,8 @@ pub struct Description {
     /// `--inbound-cut`.
     #[serde(default)]
     pub tolerates_inbound_cuts: bool,
+    /// Command that prints the system's version, for reports. It runs on this machine; the only variable is `{program}`.
+    pub version: Option<Vec<String>>,
     /// How to install other versions of the program, selected as `NAME@VERSION`.
     pub versions: Option<Versions>,
     /// This system's defaults for the options of `labrys test`.

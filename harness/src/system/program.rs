@@ -1,6 +1,7 @@
 //! Locates a system's programs on this machine.
 
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use anyhow::{Result, anyhow};
 use labrys_testbed::process::path_with_system_directories;
@@ -23,6 +24,17 @@ pub fn find_programs(system: &System) -> Result<Vec<PathBuf>> {
     let description = &system.description;
     let others = description.needs.iter().map(|name| find(system, name, None));
     std::iter::once(find_program(system)).chain(others).collect()
+}
+
+/// Returns the first version number that the description's `version` command prints, or `None` if that fails.
+pub(super) fn version(system: &System) -> Option<String> {
+    let (name, arguments) = system.description.version.as_ref()?.split_first()?;
+    let program = if name == "{program}" { find_program(system) } else { find(system, name, None) };
+    let output = Command::new(program.ok()?).args(arguments).stdin(Stdio::null()).output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let mut numbers =
+        text.split(|c: char| !c.is_ascii_digit() && c != '.').map(|word| word.trim_matches('.'));
+    numbers.find(|number| number.contains('.')).map(str::to_owned)
 }
 
 fn find(system: &System, name: &str, named: Option<PathBuf>) -> Result<PathBuf> {

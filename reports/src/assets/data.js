@@ -1,6 +1,5 @@
 // Decodes the embedded columns (see src/columns.rs) into typed arrays, and answers the timeline's queries: filtering, lookup and search.
 "use strict";
-const Labrys = {};
 
 (() => {
   const OUTCOMES = ["ok", "fail", "info"];
@@ -36,6 +35,8 @@ const Labrys = {};
       completion: Float64Array.from(columns.completion),
       process: columns.process,
       lane: Uint32Array.from(columns.lane),
+      node: columns.node.length > 0 ? Uint8Array.from(columns.node) : new Uint8Array(count),
+      hasNodes: columns.node.length > 0,
       f: Uint16Array.from(columns.f),
       outcome: Uint8Array.from(columns.outcome),
       key: Int32Array.from(columns.key),
@@ -49,9 +50,10 @@ const Labrys = {};
       keys: raw.keys,
       kinds: raw.kinds,
       faults: raw.faults,
-      leaders: raw.leaders,
+      nodes: raw.nodes,
+      hasLeaders: raw.has_leaders,
       violations: raw.violations,
-      broken: raw.broken,
+      logs: raw.logs,
       duration: Math.max(raw.end, clientEnd, 1),
     };
   }
@@ -68,21 +70,37 @@ const Labrys = {};
     return low;
   }
 
-  // Returns the operations that pass the filter, by lane, and the lanes to show: all of them, or only those that use the selected key.
-  // `rare` repeats the operations that did not end ok, so that they stay visible among thousands of one-pixel bars. An open operation stops
-  // occupying its lane when its client gives up.
+  // Returns the operations that pass the filter, arranged in lanes. `all` has the operations of each lane, and `laneOf` the lane of each
+  // operation. `rare` repeats the operations that did not end ok, so that they stay visible among thousands of one-pixel bars. An open
+  // operation stops occupying its lane when its client gives up.
   function select(data, filter) {
-    const all = data.lanes.map(() => []);
-    const rare = data.lanes.map(() => []);
-    let count = 0;
+    const lanes = (filter.byNode ? lanesOfNodes : lanesOfProcesses)(data, filter);
+    const laneOf = new Int32Array(data.count).fill(-1);
+    lanes.forEach(({ list }, lane) => list.forEach((i) => (laneOf[i] = lane)));
+    const all = lanes.map(({ list }) => Uint32Array.from(list));
+    const rare = all.map((list) => list.filter((i) => data.outcome[i] !== 0));
+    const count = all.reduce((sum, list) => sum + list.length, 0);
+    return { all, rare, laneOf, count, names: lanes.map(({ name }) => name), stripes: lanes.map(({ group }, lane) => (group ?? lane) % 2) };
+  }
+
+  // With a key selected, lanes that do not use it are omitted.
+  function lanesOfProcesses(data, filter) {
+    const lanes = data.lanes.map((name) => ({ name, list: [] }));
+    for (let i = 0; i < data.count; i++) if (passes(data, filter, i)) lanes[data.lane[i]].list.push(i);
+    return lanes.filter(({ list }) => filter.key < 0 || list.length > 0);
+  }
+
+  // Gives each node as many lanes as it had concurrent operations.
+  function lanesOfNodes(data, filter) {
+    const groups = ["unknown", ...data.nodes.map(({ name }) => name)].map((name) => ({ name, lists: [] }));
     for (let i = 0; i < data.count; i++) {
       if (!passes(data, filter, i)) continue;
-      count++;
-      all[data.lane[i]].push(i);
-      if (data.outcome[i] !== 0) rare[data.lane[i]].push(i);
+      const { lists } = groups[data.node[i]];
+      const free = lists.find((list) => data.end[list[list.length - 1]] < data.start[i]);
+      if (free) free.push(i);
+      else lists.push([i]);
     }
-    const lanes = data.lanes.map((_, lane) => lane).filter((lane) => filter.key < 0 || all[lane].length > 0);
-    return { all: all.map((list) => Uint32Array.from(list)), rare: rare.map((list) => Uint32Array.from(list)), lanes, count };
+    return groups.filter(({ lists }) => lists.length > 0).flatMap(({ name, lists }, group) => lists.map((list) => ({ name, list, group })));
   }
 
   function passes(data, filter, i) {
@@ -122,7 +140,7 @@ const Labrys = {};
   }
 
   // Returns at most `limit` matching operations. `#12` or `12` matches an event index. Any other query, or an index that does not exist,
-  // matches a substring of the label, argument, result or error.
+  // matches the name of the node, or a substring of the label, argument, result or error.
   function search(data, selection, query, limit) {
     const number = /^#?(\d+)$/.exec(query.trim());
     if (number) {
@@ -132,17 +150,19 @@ const Labrys = {};
     const wanted = query.trim().toLowerCase();
     if (wanted === "") return [];
     const hit = data.strings.map((text) => text.toLowerCase().includes(wanted));
+    const node = data.nodes.findIndex(({ name }) => name.toLowerCase() === wanted) + 1 || -1;
     const found = [];
     for (const list of selection.all) {
       for (const i of list) {
-        if (hit[data.label[i]] || hit[data.value[i]] || hit[data.result[i]] || hit[data.error[i]]) found.push(i);
+        if (data.node[i] === node || hit[data.label[i]] || hit[data.value[i]] || hit[data.result[i]] || hit[data.error[i]]) found.push(i);
       }
     }
     found.sort((a, b) => a - b);
     return found.slice(0, limit);
   }
 
-  // Maps each operation involved in a violation to its role, a description and, for a linearization step, its 1-based position.
+  // Maps each operation involved in a violation to its role and a caption. A linearization step also has its 1-based `order`, and an
+  // operation of the counterexample its `label`.
   function evidence(violation) {
     const roles = new Map();
     if (!violation) return roles;
@@ -161,13 +181,17 @@ const Labrys = {};
       reason: last ? last.reason : "",
     });
     roles.delete(-1);
+    for (const [operation, label] of violation.proof) {
+      const known = roles.get(operation) || { role: "proof", caption: violation.reason };
+      roles.set(operation, { ...known, label });
+    }
     return roles;
   }
 
   // Formats a time like src/describe.rs does, truncated to microseconds.
   function time(ns) {
     if (!measured) return String(Math.round(ns));
-    return `${(Math.floor(ns / 1e3) / 1e6).toFixed(6)} s`;
+    return `${ns < 0 ? "−" : ""}${(Math.floor(Math.abs(ns) / 1e3) / 1e6).toFixed(6)} s`;
   }
 
   function duration(ns) {
@@ -177,11 +201,21 @@ const Labrys = {};
     return `${amount.toFixed(unit === 1 || amount >= 100 ? 0 : amount >= 10 ? 1 : 2)} ${name}`;
   }
 
+  // Describes a node during an interval, like src/nodes.rs does: `n2: leader of term 3, cut off from n3 n4 n5`.
+  function describeNode(data, node, from, to) {
+    const spans = node.spans.filter(([, begin, end]) => begin <= to && end >= from);
+    const labels = spans.map(([, , , label]) => label);
+    if (data.hasLeaders && !spans.some(([state]) => state === "leader" || state === "down")) labels.unshift("follower");
+    return labels.length > 0 ? `${node.name}: ${labels.join(", ")}` : node.name;
+  }
+
   // Returns an operation's details as [name, text] pairs.
   function details(data, i, roles) {
     const text = (reference) => data.strings[reference];
     const rows = [["operation", `#${data.index[i]}  ${text(data.label[i])}`]];
     rows.push(["process", String(data.process[i])]);
+    const node = data.nodes[data.node[i] - 1];
+    if (node) rows.push(["node", describeNode(data, node, data.start[i], data.end[i] < Infinity ? data.end[i] : data.start[i])]);
     rows.push(["function", data.functions[data.f[i]]]);
     if (data.key[i] >= 0) rows.push(["key", data.keys[data.key[i]]]);
     if (data.value[i]) rows.push(["argument", text(data.value[i])]);
@@ -197,11 +231,8 @@ const Labrys = {};
     }
     const role = roles.get(i);
     if (role) rows.push(["evidence", role.caption]);
-    for (const broken of data.broken) {
-      if (broken.operations.includes(i)) rows.push(["evidence", broken.what]);
-    }
     return rows;
   }
 
-  Object.assign(Labrys, { OUTCOMES, decode, lowerBound, select, passes, density, byIndex, search, evidence, details, time, duration });
+  Object.assign(Labrys, { OUTCOMES, decode, lowerBound, select, passes, density, byIndex, search, evidence, details, describeNode, time, duration });
 })();

@@ -10,22 +10,22 @@
   const HEADER_ROW = 20;
   const FONT = '12px system-ui, -apple-system, "Segoe UI", Roboto, "DejaVu Sans", sans-serif';
   const SMALL_FONT = FONT.replace("12px", "10px");
-  const FLAG = "not linearizable from here on";
+  const NODE_ROWS = 15;
+  const FAULT_COLOURS = 11;
 
   // Reads the palette from the style sheet, its single source.
   function colours() {
     const style = getComputedStyle(document.documentElement);
     const of = (name) => style.getPropertyValue(`--${name}`).trim();
-    const names = ["paper", "ink", "soft", "grid", "band", "ok", "ok-edge", "fail", "fail-edge", "info", "info-edge", "bad", "candidate", "select"];
+    const names = ["paper", "ink", "soft", "grid", "band", "ok", "ok-edge", "fail", "fail-edge", "info", "info-edge", "bad", "candidate", "select", "leader", "down", "paused", "cut"];
     const result = Object.fromEntries(names.map((name) => [name, of(name)]));
-    result.faults = [0, 1, 2, 3, 4].map((number) => of(`fault-${number}`));
+    result.faults = Array.from({ length: FAULT_COLOURS }, (_, number) => of(`fault-${number}`));
     return result;
   }
 
-  // Returns the header rows: one for leaders, if any, and one per fault kind, plus more where faults of a kind overlap.
+  // Returns the header rows: one per fault kind, plus more where faults of a kind overlap, and one per node if any has a known state.
   function headerRows(data) {
     const rows = [];
-    if (data.leaders.length > 0) rows.push({ name: "leader", leaders: true });
     data.kinds.forEach((name, kind) => {
       const ofKind = [];
       for (const fault of data.faults) {
@@ -41,21 +41,21 @@
       }
       rows.push(...ofKind);
     });
-    return rows;
+    const hasStates = (node) => node.spans.length > 0;
+    const nodes = data.nodes.length > NODE_ROWS || !data.nodes.some(hasStates) ? data.nodes.filter(hasStates) : data.nodes;
+    return rows.concat(nodes.slice(0, NODE_ROWS).map((node) => ({ name: node.name, node })));
   }
 
   function laneHeight(lanes) {
     return lanes <= 12 ? 36 : lanes <= 20 ? 28 : lanes <= 60 ? 18 : 12;
   }
 
-  // Returns heights in pixels, and the row of each lane (-1 if it is hidden).
+  // Returns the header rows, and heights in pixels for this number of lanes.
   function layout(data, lanes) {
     const rows = headerRows(data);
     const header = AXIS + rows.length * HEADER_ROW + 6;
-    const lane = laneHeight(lanes.length);
-    const rowOf = new Int32Array(data.lanes.length).fill(-1);
-    lanes.forEach((number, row) => (rowOf[number] = row));
-    return { rows, header, lane, lanes, rowOf, height: header + Math.max(1, lanes.length) * lane + 6 };
+    const lane = laneHeight(lanes);
+    return { rows, header, lane, lanes, height: header + Math.max(1, lanes) * lane + 6 };
   }
 
   class Painter {
@@ -63,14 +63,14 @@
       this.canvas = canvas;
       this.context = canvas.getContext("2d");
       this.data = data;
-      this.arrange(data.lanes.map((_, lane) => lane));
+      this.arrange(data.lanes.length);
       this.widths = new Map();
       this.run = null;
       this.taken = new Map();
       this.restyle();
     }
 
-    // Sets the visible lanes.
+    // Sets the number of lanes.
     arrange(lanes) {
       this.layout = layout(this.data, lanes);
     }
@@ -78,6 +78,10 @@
     restyle() {
       this.colours = colours();
       this.hatch = this.makeHatch();
+    }
+
+    faultColour(fault) {
+      return this.colours.faults[fault.kind % FAULT_COLOURS];
     }
 
     makeHatch() {
@@ -117,10 +121,10 @@
     }
 
     laneTop(view, lane) {
-      return this.layout.header + this.layout.rowOf[lane] * this.layout.lane - view.scroll;
+      return this.layout.header + lane * this.layout.lane - view.scroll;
     }
 
-    // Returns the operation, fault or leader under a point, or null. The tolerance is 4 pixels, so that thin bars can be hit.
+    // Returns the operation, fault or node under a point, or null. The tolerance is 4 pixels, so that thin bars can be hit.
     hit(view, x, y) {
       const { header, lane, rows } = this.layout;
       if (x < GUTTER) return null;
@@ -129,15 +133,12 @@
       if (y < header) {
         const row = rows[Math.floor((y - AXIS) / HEADER_ROW)];
         if (!row || y < AXIS) return null;
-        if (row.leaders) {
-          const seen = this.data.leaders.filter(([at]) => at <= time + slack).pop();
-          return seen ? { leader: seen } : null;
-        }
+        if (row.node) return { node: row.node, time, slack };
         const fault = row.faults.find((f) => f.times[0] <= time + slack && f.times[3] >= time - slack);
         return fault ? { fault } : null;
       }
       const number = Math.floor((y - header + view.scroll) / lane);
-      const operation = this.nearest(view, this.layout.lanes[number], time, slack);
+      const operation = this.nearest(view, number, time, slack);
       return operation < 0 ? null : { operation };
     }
 
@@ -181,15 +182,15 @@
 
     // Draws alternating lane backgrounds and the lane labels.
     bands(view) {
-      const { context, colours, data, layout: plan } = this;
+      const { context, colours, layout: plan } = this;
       this.clip(0, plan.header, this.width, this.height, () => {
         for (const lane of this.visibleLanes(view)) {
           const y = this.laneTop(view, lane);
-          if (plan.rowOf[lane] % 2 === 0) {
+          if (view.selection.stripes[lane] === 0) {
             context.fillStyle = colours.band;
             context.fillRect(0, y, this.width, plan.lane);
           }
-          if (plan.lane >= 12) this.text(data.lanes[lane], GUTTER - 8, y + plan.lane / 2, colours.soft, "right", plan.lane < 18 ? SMALL_FONT : FONT, GUTTER - 12);
+          if (plan.lane >= 12) this.text(view.selection.names[lane], GUTTER - 8, y + plan.lane / 2, colours.soft, "right", plan.lane < 18 ? SMALL_FONT : FONT, GUTTER - 12);
         }
       });
     }
@@ -197,8 +198,8 @@
     *visibleLanes(view) {
       const { header, lane } = this.layout;
       const first = Math.max(0, Math.floor(view.scroll / lane));
-      const last = Math.min(this.layout.lanes.length - 1, Math.floor((view.scroll + this.height - header) / lane));
-      for (let row = first; row <= last; row++) yield this.layout.lanes[row];
+      const last = Math.min(this.layout.lanes - 1, Math.floor((view.scroll + this.height - header) / lane));
+      for (let row = first; row <= last; row++) yield row;
     }
 
     text(caption, x, y, colour, align = "left", font = FONT, limit = undefined) {
@@ -223,17 +224,17 @@
         const isFree = x + half < flag.left || x - half > flag.right;
         if (isFree && x > GUTTER + half && x < this.width - half) this.text(this.data.measured ? `${(tick / 1e9).toFixed(digits)} s` : String(tick), x, AXIS / 2, colours.soft, "center");
       }
-      this.text("process", GUTTER - 8, AXIS / 2, colours.soft, "right");
+      this.text(view.filter.byNode ? "by node" : "by process", GUTTER - 8, AXIS / 2, colours.soft, "right");
     }
 
     // Shades faults behind the lanes.
     shades(view) {
-      const { context, colours } = this;
-      context.globalAlpha = 0.1;
+      const { context } = this;
+      context.globalAlpha = 0.08;
       for (const fault of this.data.faults) {
         const [x, width] = this.span(view, fault.times[0], fault.times[3]);
         if (width <= 0) continue;
-        context.fillStyle = colours.faults[fault.kind % 5];
+        context.fillStyle = this.faultColour(fault);
         context.fillRect(x, AXIS, width, this.height);
       }
       context.globalAlpha = 1;
@@ -253,7 +254,7 @@
         const y = AXIS + number * HEADER_ROW;
         this.text(row.name, GUTTER - 8, y + HEADER_ROW / 2, colours.soft, "right", FONT, GUTTER - 12);
         this.clip(GUTTER, y, width - GUTTER, HEADER_ROW, () => {
-          if (row.leaders) this.leaders(view, y);
+          if (row.node) this.node(view, row.node, y);
           else for (const fault of row.faults) this.fault(view, fault, y);
         });
       });
@@ -265,7 +266,7 @@
       const { context, colours } = this;
       const [x, width] = this.span(view, fault.times[0], fault.times[3]);
       if (width <= 0) return;
-      const colour = colours.faults[fault.kind % 5];
+      const colour = this.faultColour(fault);
       const missed = fault.effect === "no";
       context.fillStyle = colour;
       context.globalAlpha = missed ? 0.25 : 0.45;
@@ -294,21 +295,24 @@
       return length < 4 ? "" : `${caption.slice(0, length)}…`;
     }
 
-    leaders(view, y) {
-      const { context, colours, data } = this;
-      data.leaders.forEach(([time, node, term], number) => {
-        const next = number + 1 < data.leaders.length ? data.leaders[number + 1][0] : data.duration;
-        if (next < view.from || time > view.to) return;
-        const x = this.x(view, time);
-        const left = Math.max(x, GUTTER);
-        context.fillStyle = colours.ink;
-        context.fillRect(Math.round(x), y + 2, 2, HEADER_ROW - 4);
-        // Omit a label that would overlap the next leader. The tooltip still shows it.
-        const room = number + 1 < data.leaders.length ? this.x(view, next) - left - 8 : Infinity;
-        const labels = term === null ? [node] : [`${node} · term ${term}`, node];
-        const caption = labels.find((label) => this.textWidth(label) <= room);
-        if (caption) this.text(caption, left + 6, y + HEADER_ROW / 2, colours.ink);
-      });
+    // Draws a node's states over a thin line, which stands for a follower. Being cut off is a strip below the other states.
+    node(view, node, y) {
+      const { context, colours } = this;
+      context.fillStyle = colours.grid;
+      context.fillRect(GUTTER, y + HEADER_ROW / 2 - 1, this.width, 2);
+      for (const [state, from, to, label] of node.spans) {
+        const [x, width] = this.span(view, from, to);
+        if (width <= 0) continue;
+        context.fillStyle = colours[state];
+        if (state === "cut") {
+          context.fillRect(x, y + HEADER_ROW - 5, width, 4);
+          continue;
+        }
+        context.fillRect(x, y + 1, width, HEADER_ROW - 6);
+        const left = Math.max(x, GUTTER) + 5;
+        const caption = [label, label.replace("leader of ", "")].find((text) => this.textWidth(text) <= x + width - left - 2);
+        if (caption) this.text(caption, left, y + HEADER_ROW / 2 - 1.5, "#fff");
+      }
     }
 
     textWidth(caption) {
@@ -482,26 +486,25 @@
     highlights(view) {
       const { colours } = this;
       this.tails(view);
-      for (const [i, { role, order }] of view.roles) {
-        if (role === "step") this.badge(view, i, String(order), colours.soft);
+      for (const [i, { role, order, label }] of view.roles) {
+        if (role === "step" && !label) this.badge(view, i, String(order), colours.soft);
       }
       for (const i of view.found) this.frame(view, i, colours.select, 1.5, [2, 2]);
-      for (const [i, { role }] of view.roles) {
-        if (role === "candidate") {
+      for (const [i, { role, label }] of view.roles) {
+        if (role === "candidate" && !label) {
           this.frame(view, i, colours.candidate, 2, [5, 3]);
           // `tails` has already labelled open operations that began before the window.
           if (this.data.start[i] >= view.from || this.data.outcome[i] !== 2) this.badge(view, i, `#${this.data.index[i]}`, colours.candidate);
         }
       }
-      for (const [i, { role }] of view.roles) {
-        if (role === "unplaceable") {
-          this.frame(view, i, colours.bad, 3, []);
-          this.badge(view, i, `✗ #${this.data.index[i]}`, colours.bad, true);
-        }
+      const callouts = [];
+      for (const [i, { role, label }] of view.roles) {
+        const isCulprit = role === "unplaceable";
+        if (!label && !isCulprit) continue;
+        this.frame(view, i, isCulprit ? colours.bad : colours.ink, isCulprit ? 3 : 2, []);
+        callouts.push([i, `${isCulprit ? "✗ " : ""}#${this.data.index[i]} ${Labrys.shortened(label || "", 32)}`, isCulprit ? colours.bad : colours.ink]);
       }
-      for (const broken of this.data.broken) {
-        for (const i of broken.operations) this.frame(view, i, colours.bad, 2, []);
-      }
+      this.callouts(view, callouts);
       if (view.selected >= 0) this.frame(view, view.selected, colours.select, 3, []);
     }
 
@@ -513,7 +516,7 @@
       this.taken = new Map();
       for (const [i, { role }] of view.roles) {
         if (data.outcome[i] !== 2 || role === "step" || !Labrys.passes(data, view.filter, i)) continue;
-        const lane = data.lane[i];
+        const lane = view.selection.laneOf[i];
         const above = names.get(lane) || [];
         const [x, width] = this.span(view, Math.min(data.end[i], data.duration), view.violation.end);
         if (data.start[i] < view.from && view.violation.end > view.from) names.set(lane, [...above, `#${data.index[i]}`]);
@@ -542,7 +545,7 @@
       const until = data.outcome[i] === 2 ? Math.min(data.end[i], data.duration) : data.end[i];
       const [x, width] = this.span(view, data.start[i], until);
       if (width <= 0) return;
-      const top = this.laneTop(view, data.lane[i]) + this.barTop();
+      const top = this.laneTop(view, view.selection.laneOf[i]) + this.barTop();
       const height = this.barHeight();
       context.strokeStyle = colour;
       context.lineWidth = thickness;
@@ -552,19 +555,35 @@
       context.lineWidth = 1;
     }
 
-    badge(view, i, caption, colour, always = false) {
+    badge(view, i, caption, colour) {
       const { data } = this;
-      if (!Labrys.passes(data, view.filter, i) || this.layout.lane < 28) return;
-      const until = data.outcome[i] === 2 ? Math.min(data.end[i], data.duration) : data.end[i];
-      const [x, width] = this.span(view, data.start[i], until);
-      if (width <= 0 || (width < 12 && !always)) return;
+      const lane = view.selection.laneOf[i];
+      const [x, width] = this.span(view, data.start[i], Math.min(data.end[i], data.duration));
       const left = Math.max(x, GUTTER) + 1;
-      if (!always && left < (this.taken.get(data.lane[i]) || 0)) return;
-      this.text(caption, left, this.laneTop(view, data.lane[i]) + 6, colour, "left", always ? `bold ${SMALL_FONT}` : SMALL_FONT);
+      if (lane < 0 || this.layout.lane < 28 || width < 12 || left < (this.taken.get(lane) || 0)) return;
+      this.text(caption, left, this.laneTop(view, lane) + 6, colour, "left", SMALL_FONT);
     }
 
-    // Draws vertical lines at the end of the prefix, at the events of violated invariants, and at both ends of the hovered or selected
-    // operation.
+    // Labels the operations of the counterexample, however narrow their bars are. Labels in one lane are moved apart, last one first.
+    callouts(view, callouts) {
+      const { data, context, colours } = this;
+      const limits = new Map();
+      for (const [i, caption, colour] of callouts.sort(([a], [b]) => b - a)) {
+        const lane = view.selection.laneOf[i];
+        const [x, width] = this.span(view, data.start[i], Math.min(data.end[i], data.duration));
+        if (lane < 0 || width <= 0) continue;
+        context.font = `bold ${SMALL_FONT}`;
+        const length = context.measureText(caption).width + 6;
+        const left = Math.max(GUTTER, Math.min(x - 1, (limits.get(lane) ?? this.width) - length));
+        const top = this.laneTop(view, lane) - (this.layout.lane < 28 ? 10 : 0);
+        limits.set(lane, left - 2);
+        context.fillStyle = colour;
+        context.fillRect(left, top, length, 12);
+        this.text(caption, left + 3, top + 6.5, colours.paper, "left", `bold ${SMALL_FONT}`);
+      }
+    }
+
+    // Draws vertical lines at the violation, and at both ends of the hovered or selected operation.
     marks(view) {
       const { context, colours, data } = this;
       const line = (time, colour, dash) => {
@@ -580,7 +599,6 @@
         context.setLineDash([]);
         context.lineWidth = 1;
       };
-      for (const broken of data.broken) for (const time of broken.times) line(time, colours.bad, [2, 3]);
       if (view.violation) line(view.violation.end, colours.bad, [6, 3]);
       this.flag(view);
       const i = view.hovered >= 0 ? view.hovered : view.selected;
@@ -595,7 +613,7 @@
       const { violation } = view;
       if (!violation || violation.end < view.from || violation.end > view.to) return { left: 0, right: 0 };
       const x = Math.round(this.x(view, violation.end)) + 0.5;
-      const width = this.textWidth(FLAG) + 12;
+      const width = this.textWidth(violation.flag) + 12;
       const left = x + width > this.width ? x - width : x;
       return { left, right: left + width };
     }
@@ -605,7 +623,7 @@
       if (left === right) return;
       this.context.fillStyle = this.colours.bad;
       this.context.fillRect(left, 2, right - left, AXIS - 6);
-      this.text(FLAG, left + 6, AXIS / 2 - 1, this.colours.paper);
+      this.text(view.violation.flag, left + 6, AXIS / 2 - 1, this.colours.paper);
     }
   }
 

@@ -40,12 +40,12 @@
       this.painter.text("overview", GUTTER - 8, height / 2, colours.soft, "right");
       for (const fault of this.data.faults) {
         context.globalAlpha = 0.22;
-        context.fillStyle = colours.faults[fault.kind % 5];
+        context.fillStyle = this.painter.faultColour(fault);
         context.fillRect(this.x(fault.times[0]), 0, Math.max(1, this.x(fault.times[3]) - this.x(fault.times[0])), height);
       }
       context.globalAlpha = 1;
       this.bars(buckets, height);
-      for (const violation of this.data.violations) {
+      for (const violation of this.data.violations.filter(({ violates }) => violates)) {
         const current = violation === view.violation;
         context.globalAlpha = current || !view.violation ? 1 : 0.4;
         context.fillStyle = colours.bad;

@@ -1,33 +1,18 @@
 // The interactive timeline: state, controls, and handling of the pointer, the keyboard and the URL fragment.
 //
-// Tests read these attributes of the body: `data-timeline` becomes "ready" or "failed", `data-errors` counts script errors,
-// `data-operations` counts all operations, `data-selected-operations` those that pass the filter, and `data-drawn` the bars of the last
-// frame.
+// Tests read these attributes of the body: `data-timeline` becomes "ready" or "failed", `data-operations` counts all operations,
+// `data-selected-operations` those that pass the filter, and `data-drawn` the bars of the last frame.
 "use strict";
 
 (() => {
-  const status = document.body.dataset;
-  status.errors = "0";
-  window.addEventListener("error", () => (status.errors = String(Number(status.errors) + 1)));
-
+  const { status, element, shortened, count } = Labrys;
   const SEARCH_LIMIT = 2000;
   const OVERVIEW_HEIGHT = 52;
+  // Browsers limit how often the address may change.
+  const ADDRESS_DELAY_MS = 150;
   const HELP =
     "Pan: drag, or ← and →. Zoom: Ctrl + wheel (the wheel alone after clicking the timeline), or + and −. 0: whole run. v: violation. " +
     "[ and ]: previous and next operation in the lane. ↑ and ↓: change lane. e: next operation in the violation. n and p: next and previous match. f: zoom to the selection. Esc: deselect.";
-
-  function element(name, attributes = {}, ...children) {
-    const node = document.createElement(name);
-    for (const [attribute, value] of Object.entries(attributes)) {
-      if (attribute.startsWith("on")) node.addEventListener(attribute.slice(2), value);
-      else if (typeof value === "boolean") node.toggleAttribute(attribute, value);
-      else node.setAttribute(attribute, value);
-    }
-    node.append(...children);
-    return node;
-  }
-
-  const shortened = (text, limit) => (text.length > limit ? `${text.slice(0, limit)}…` : text);
 
   class Timeline {
     constructor(data, host) {
@@ -37,7 +22,7 @@
         from: 0,
         to: data.duration,
         scroll: 0,
-        filter: { key: -1, hiddenFunctions: new Set(), hiddenOutcomes: new Set() },
+        filter: { key: -1, hiddenFunctions: new Set(), hiddenOutcomes: new Set(), byNode: false },
         selection: null,
         violation: null,
         roles: new Map(),
@@ -47,11 +32,14 @@
         hovered: -1,
       };
       this.foundAt = -1;
+      this.boxes = [];
       this.shortest = data.measured ? 200 : 4;
       this.frame = 0;
       this.build();
       this.painter = new Labrys.Painter(this.canvas, data);
       this.overview = new Labrys.Overview(this.strip, data);
+      const logs = document.getElementById("log-viewer");
+      this.logs = logs && new Labrys.LogViewer(data.logs, logs, (time) => this.centre(time));
       this.listen();
       this.resize();
     }
@@ -87,7 +75,7 @@
       const bar = element("div", { class: "toolbar", role: "toolbar", "aria-label": "Timeline" });
       bar.append(button("+", "Zoom in", () => this.zoom(0.5)), button("−", "Zoom out", () => this.zoom(2)), button("Whole run", "Show the whole run", () => this.whole()));
       if (this.data.violations.length > 0) bar.append(this.violationChooser(button));
-      bar.append(this.keyChooser(), this.checkboxes("outcome", Labrys.OUTCOMES, this.view.filter.hiddenOutcomes));
+      bar.append(this.keyChooser(), this.groupChooser(), this.checkboxes("outcome", Labrys.OUTCOMES, this.view.filter.hiddenOutcomes));
       bar.append(this.checkboxes("function", this.data.functions, this.view.filter.hiddenFunctions), this.searchBox(button));
       return bar;
     }
@@ -96,8 +84,8 @@
       const { violations } = this.data;
       if (violations.length === 1) return button("✗ Violation", "Show the violation", () => this.showViolation(violations[0]));
       this.violationSelect = element("select", { "aria-label": "Violation", onchange: (event) => this.showViolation(violations[Number(event.target.value)]) });
-      this.violationSelect.append(element("option", { value: "-1", disabled: true }, `✗ ${violations.length} violations`));
-      violations.forEach((violation, number) => this.violationSelect.append(element("option", { value: String(number) }, `✗ ${shortened(violation.title, 40)}`)));
+      this.violationSelect.append(element("option", { value: "-1", disabled: true }, `${violations.length} findings`));
+      violations.forEach((violation, number) => this.violationSelect.append(element("option", { value: String(number) }, `${violation.violates ? "✗ " : ""}${shortened(violation.title, 40)}`)));
       return this.violationSelect;
     }
 
@@ -110,10 +98,20 @@
       return label;
     }
 
+    groupChooser() {
+      const onchange = (event) => {
+        this.view.filter.byNode = event.target.value === "node";
+        this.refilter();
+      };
+      this.groupSelect = element("select", { id: "group", onchange }, element("option", {}, "process"), element("option", {}, "node"));
+      return element("label", { hidden: !this.data.hasNodes }, "group by ", this.groupSelect);
+    }
+
     checkboxes(name, values, hidden) {
       const group = element("fieldset", {}, element("legend", { class: "unseen" }, name));
       values.slice(0, 12).forEach((value, number) => {
         const box = element("input", { type: "checkbox", checked: true });
+        this.boxes.push(() => (box.checked = !hidden.has(number)));
         box.addEventListener("change", () => {
           if (box.checked) hidden.delete(number);
           else hidden.add(number);
@@ -125,7 +123,7 @@
     }
 
     searchBox(button) {
-      this.query = element("input", { type: "search", placeholder: "#index, value, error", "aria-label": "Search operations", size: "18" });
+      this.query = element("input", { type: "search", placeholder: "#index, node, value", "aria-label": "Search operations", size: "18" });
       this.matches = element("span", { class: "soft", "aria-live": "polite" });
       this.query.addEventListener("input", () => this.search());
       this.query.addEventListener("keydown", (event) => {
@@ -138,7 +136,14 @@
       const sample = (name, caption) => element("span", { class: "sample" }, element("i", { class: name }), caption);
       const legend = element("p", { class: "legend" }, sample("ok", "ok"), sample("fail", "fail: did not happen"), sample("info", "info: outcome unknown"));
       if (this.data.violations.length > 0) {
-        legend.append(sample("ok unplaceable", "cannot be linearized"), sample("ok candidate", "in flight, does not help"), element("span", { class: "sample" }, "number above a bar: position in the linearization"));
+        legend.append(sample("ok proof", "part of the counterexample"));
+      }
+      if (this.data.violations.some(({ operation }) => operation >= 0)) {
+        legend.append(sample("ok unplaceable", "cannot be linearized"), sample("ok candidate", "in flight, does not help"), element("span", { class: "sample" }, "small number: position in the linearization"));
+      }
+      const states = new Set(this.data.nodes.flatMap(({ spans }) => spans.map(([state]) => state)));
+      for (const [state, caption] of [["leader", "leader"], ["paused", "paused"], ["down", "down"], ["cut", "cut off from a majority or the clients"]]) {
+        if (states.has(state)) legend.append(sample(`state ${state}`, caption));
       }
       return legend;
     }
@@ -149,7 +154,10 @@
       const { data, view } = this;
       view.selection = Labrys.select(data, view.filter);
       status.selectedOperations = String(view.selection.count);
-      this.painter.arrange(view.selection.lanes);
+      this.painter.arrange(view.selection.all.length);
+      this.keySelect.value = String(view.filter.key);
+      this.groupSelect.value = view.filter.byNode ? "node" : "process";
+      for (const update of this.boxes) update();
       this.resize();
       if (view.selected >= 0 && !Labrys.passes(data, view.filter, view.selected)) this.choose(-1);
       this.search(false);
@@ -159,8 +167,8 @@
     chooseKey(key, moveToViolation = true) {
       const { data, view } = this;
       view.filter.key = key;
-      this.keySelect.value = String(key);
-      const violation = data.violations.find((candidate) => candidate.key === key) || (key < 0 ? data.violations[0] : null) || null;
+      const fits = (candidate) => candidate && (key < 0 || candidate.key === key);
+      const violation = [view.violation, ...data.violations].find(fits) || null;
       this.setViolation(violation);
       this.refilter();
       if (violation && key >= 0 && moveToViolation) this.showWindow(violation.window);
@@ -170,17 +178,19 @@
     setViolation(violation) {
       this.view.violation = violation;
       this.view.roles = Labrys.evidence(violation);
-      this.evidence = [...this.view.roles].filter(([, { role }]) => role !== "step").map(([i]) => i);
+      this.evidence = [...this.view.roles].filter(([, { role, label }]) => label || role !== "step").map(([i]) => i).sort((a, b) => a - b);
       if (this.violationSelect) this.violationSelect.value = String(this.data.violations.indexOf(violation));
     }
 
     showViolation(violation) {
       this.view.filter.key = violation.key;
-      this.keySelect.value = String(violation.key);
+      this.view.filter.hiddenFunctions.clear();
+      this.view.filter.hiddenOutcomes.clear();
       this.setViolation(violation);
       this.refilter();
       this.showWindow(violation.window);
       if (violation.operation >= 0) this.reveal(violation.operation);
+      else if (violation.proof.length > 0) this.reveal(violation.proof[0][0]);
     }
 
     // Returns the time range of the operations that pass the filter, with some padding.
@@ -217,6 +227,11 @@
       this.showWindow([middle - (middle - view.from) * factor, middle + (view.to - middle) * factor]);
     }
 
+    centre(time) {
+      const half = Math.min(this.view.to - this.view.from, this.data.duration / 20) / 2;
+      this.showWindow([time - half, time + half]);
+    }
+
     pan(share) {
       const shift = (this.view.to - this.view.from) * share;
       this.showWindow([this.view.from + shift, this.view.to + shift]);
@@ -245,7 +260,7 @@
         this.showWindow([data.start[i] - length / 3, data.start[i] + (length * 2) / 3]);
       }
       const room = painter.height - painter.layout.header;
-      const top = painter.layout.rowOf[data.lane[i]] * painter.layout.lane;
+      const top = view.selection.laneOf[i] * painter.layout.lane;
       if (top < view.scroll || top + painter.layout.lane > view.scroll + room) this.scroller.scrollTop = Math.max(0, top - room / 2);
     }
 
@@ -260,12 +275,13 @@
       const { data, view } = this;
       const i = Labrys.byIndex(data, index);
       if (i < 0) return;
-      const violation = data.violations.find((v) => v.operation === i || v.candidates.some(([o]) => o === i) || v.steps.some(([o]) => o === i));
+      const involves = (v) => v && (v.operation === i || [v.proof, v.candidates, v.steps].some((rows) => rows.some(([o]) => o === i)));
+      const violation = [view.violation, ...data.violations].find(involves);
       if (!Labrys.passes(data, view.filter, i) || (violation && violation !== view.violation)) {
         view.filter.hiddenFunctions.clear();
         view.filter.hiddenOutcomes.clear();
-        for (const box of this.host.querySelectorAll("fieldset input")) box.checked = true;
-        this.chooseKey(data.key[i], false);
+        if (violation) this.showViolation(violation);
+        else this.chooseKey(data.key[i], false);
       }
       const length = Math.min(data.end[i], data.duration) - data.start[i];
       const inWindow = violation && data.start[i] >= violation.window[0] && data.start[i] <= violation.window[1];
@@ -307,7 +323,7 @@
         if (first.length > 0) this.choose(first.reduce((a, b) => (data.start[b] < data.start[a] ? b : a)));
         return;
       }
-      const list = view.selection.all[data.lane[view.selected]];
+      const list = view.selection.all[view.selection.laneOf[view.selected]];
       const at = list.indexOf(view.selected) + step;
       if (at >= 0 && at < list.length) this.choose(list[at]);
     }
@@ -315,7 +331,7 @@
     otherLane(step) {
       const { data, view } = this;
       if (view.selected < 0) return this.neighbour(1);
-      for (let lane = data.lane[view.selected] + step; lane >= 0 && lane < data.lanes.length; lane += step) {
+      for (let lane = view.selection.laneOf[view.selected] + step; lane >= 0 && lane < view.selection.all.length; lane += step) {
         const list = view.selection.all[lane];
         if (list.length === 0) continue;
         const at = Math.min(list.length - 1, Labrys.lowerBound(list, data.start, data.start[view.selected]));
@@ -325,40 +341,74 @@
 
     // ---- URL fragment ----------------------------------------------------------------------------------------------
 
-    // Applies `#key=7`, `#op=123` and `#t=1000000-2000000` (nanoseconds), which can be joined by `&`. Returns whether any was present.
-    follow(hash) {
-      const parts = new Map();
-      for (const part of hash.replace(/^#/, "").split("&")) {
-        const at = part.indexOf("=");
-        if (at > 0) parts.set(part.slice(0, at), part.slice(at + 1));
-      }
-      if (parts.has("key")) this.followKey(parts.get("key"));
-      if (parts.has("t")) this.followTime(parts.get("t"));
-      if (parts.has("op")) this.goTo(Number(parts.get("op")));
-      return parts.has("key") || parts.has("t") || parts.has("op");
+    // Returns the view as URL parameters, which `follow` restores.
+    address() {
+      const { data, view } = this;
+      return {
+        violation: view.violation ? String(data.violations.indexOf(view.violation)) : "",
+        key: view.filter.key >= 0 ? data.keys[view.filter.key] : "",
+        group: view.filter.byNode ? "node" : "",
+        "hide-functions": [...view.filter.hiddenFunctions].join("_"),
+        "hide-outcomes": [...view.filter.hiddenOutcomes].join("_"),
+        search: this.query.value,
+        op: view.selected >= 0 ? String(data.index[view.selected]) : "",
+        window: `${Math.round(view.from)}_${Math.round(view.to)}`,
+      };
     }
 
-    followKey(encoded) {
-      let key;
-      try {
-        key = decodeURIComponent(encoded);
-      } catch {
-        return;
+    // Keeps the address until the reader changes the view, so that a reload still opens at the top of the page.
+    updateAddress() {
+      const address = this.address();
+      if (JSON.stringify(address) === this.shared) return;
+      this.shared = JSON.stringify(address);
+      Labrys.setParameters(address);
+    }
+
+    // Applies the URL fragment, and returns whether it refers to the timeline. Links in the page use `violation=0`, `key=7`, `op=123` and
+    // `t=1000000-2000000` (nanoseconds). A fragment with `window` describes a complete view.
+    follow(url) {
+      const given = Labrys.parameters(url);
+      const violation = this.data.violations[given.get("violation")];
+      if (given.has("window")) {
+        this.restore(given, violation);
+        return true;
       }
+      if (violation && violation.window) this.showViolation(violation);
+      if (this.findKey(given.get("key")) >= 0) this.chooseKey(this.findKey(given.get("key")));
+      if (given.has("t")) this.followTime(given.get("t"));
+      if (given.has("op")) this.goTo(Number(given.get("op")));
+      return ["violation", "key", "t", "op"].some((name) => given.has(name));
+    }
+
+    restore(given, violation) {
+      const { data, view } = this;
+      const numbers = (name) => (given.get(name) ? given.get(name).split("_").map(Number).filter(Number.isFinite) : []);
+      for (const [name, hidden] of [["hide-functions", view.filter.hiddenFunctions], ["hide-outcomes", view.filter.hiddenOutcomes]]) {
+        hidden.clear();
+        for (const number of numbers(name)) hidden.add(number);
+      }
+      view.filter.key = this.findKey(given.get("key"));
+      view.filter.byNode = given.get("group") === "node";
+      this.query.value = given.get("search") || "";
+      this.setViolation(violation && violation.window ? violation : null);
+      this.refilter();
+      const selected = given.has("op") ? Labrys.byIndex(data, Number(given.get("op"))) : -1;
+      this.choose(selected >= 0 && Labrys.passes(data, view.filter, selected) ? selected : -1);
+      if (numbers("window").length === 2) this.showWindow(numbers("window"));
+    }
+
+    // Returns the position of a key, or -1. The quotes of a string are optional.
+    findKey(key) {
       const { keys } = this.data;
-      const found = keys.indexOf(key) >= 0 ? keys.indexOf(key) : keys.indexOf(JSON.stringify(key));
-      if (found >= 0) this.chooseKey(found);
+      return key === null ? -1 : keys.includes(key) ? keys.indexOf(key) : keys.indexOf(JSON.stringify(key));
     }
 
     followTime(range) {
       const [from, to] = range.split("-").map(Number);
       if (!Number.isFinite(from)) return;
-      if (Number.isFinite(to)) {
-        const padding = Math.max((to - from) * 0.1, this.shortest);
-        return this.showWindow([from - padding, to + padding]);
-      }
-      const half = Math.min(this.view.to - this.view.from, this.data.duration / 20) / 2;
-      this.showWindow([from - half, from + half]);
+      if (!Number.isFinite(to)) return this.centre(from);
+      const padding = Math.max((to - from) * 0.1, this.shortest);
+      this.showWindow([from - padding, to + padding]);
     }
 
     // ---- pointer and keyboard --------------------------------------------------------------------------------------
@@ -382,10 +432,11 @@
         this.overview.painter.restyle();
         this.draw();
       });
-      const follow = () => {
-        if (this.follow(location.hash)) this.host.parentElement.scrollIntoView({ block: "start" });
+      const follow = (url) => {
+        if (this.follow(url)) this.host.parentElement.scrollIntoView({ block: "start" });
       };
-      window.addEventListener("hashchange", follow);
+      // `updateAddress` may have replaced the fragment again by the time that the event arrives.
+      window.addEventListener("hashchange", (event) => follow(event.newURL));
       // Clicking a link to the current fragment fires no hashchange event, but should still navigate.
       document.addEventListener("click", (event) => {
         const link = event.target.closest && event.target.closest('a[href^="#"]');
@@ -457,6 +508,8 @@
       if (!hit) return this.unhover();
       this.canvas.style.cursor = "pointer";
       this.tooltip.replaceChildren(this.hitTable(hit));
+      const graph = hit.fault && document.querySelector(`#fault-${this.data.faults.indexOf(hit.fault)} svg`);
+      if (graph) this.tooltip.append(graph.cloneNode(true));
       this.tooltip.hidden = false;
       const width = this.tooltip.offsetWidth;
       const height = this.tooltip.offsetHeight;
@@ -477,9 +530,9 @@
 
     hitTable(hit) {
       if (hit.operation !== undefined) return this.table(hit.operation);
-      if (hit.leader) {
-        const [time, node, term] = hit.leader;
-        return rowsTable([["leader", node], ["term", term === null ? "unknown" : String(term)], ["seen", Labrys.time(time)]]);
+      if (hit.node) {
+        const state = Labrys.describeNode(this.data, hit.node, hit.time - hit.slack, hit.time + hit.slack);
+        return rowsTable([["node", state], ["at", Labrys.time(hit.time)]]);
       }
       const { fault } = hit;
       const rows = [["fault", `${this.data.kinds[fault.kind]} (${fault.id})`], ["details", fault.what]];
@@ -555,8 +608,8 @@
     // ---- drawing ---------------------------------------------------------------------------------------------------
 
     resize() {
-      const width = Math.max(320, this.host.clientWidth);
-      const limit = Math.max(260, Math.round(window.innerHeight * 0.72));
+      const width = Math.max(280, this.host.clientWidth - 2);
+      const limit = Math.max(this.painter.layout.header + 220, Math.round(window.innerHeight * 0.72));
       const height = Math.min(this.painter.layout.height, limit);
       if (this.painter.width === width && this.painter.height === height) return;
       this.spacer.style.height = `${this.painter.layout.height - height}px`;
@@ -579,7 +632,10 @@
       const key = view.filter.key >= 0 ? `key ${shortened(data.keys[view.filter.key], 40)}, ` : "";
       const from = Math.max(0, view.from);
       const to = Math.min(data.duration, view.to);
-      this.state.textContent = `${key}${view.selection.count.toLocaleString("en")} of ${data.count.toLocaleString("en")} operations; ${Labrys.time(from)} – ${Labrys.time(to)} (${Labrys.duration(to - from)})`;
+      this.state.textContent = `${key}${count(view.selection.count)} of ${count(data.count)} operations; ${Labrys.time(from)} – ${Labrys.time(to)} (${Labrys.duration(to - from)})`;
+      if (this.logs) this.logs.follow(view.from, view.to, view.violation && view.violation.violates ? view.violation.end : null);
+      clearTimeout(this.addressTimer);
+      this.addressTimer = setTimeout(() => this.updateAddress(), ADDRESS_DELAY_MS);
     }
   }
 
@@ -615,10 +671,11 @@
     const data = Labrys.decode(document.getElementById("timeline-data").textContent);
     status.operations = String(data.count);
     const timeline = new Timeline(data, document.getElementById("interactive"));
-    const first = data.violations[0];
+    const first = data.violations.find(({ violates }) => violates);
     timeline.refilter();
     if (first) timeline.showViolation(first);
-    const followed = timeline.follow(location.hash);
+    const followed = timeline.follow();
+    timeline.shared = JSON.stringify(timeline.address());
     timeline.paint();
     document.documentElement.classList.add("interactive");
     connectRows(timeline);

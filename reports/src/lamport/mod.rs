@@ -30,6 +30,8 @@ pub struct Diagram {
     pub marks: Vec<Mark>,
     /// Intervals, mostly faults.
     pub spans: Vec<Span>,
+    /// The time that is labelled as zero.
+    pub origin_ns: u64,
 }
 
 /// A message.
@@ -242,7 +244,7 @@ impl<'a> Scene<'a> {
                     line.ll-pause x1=(px(TIME_PX - 4.0)) x2=(px(self.width() - 8.0)) y1=(px(y - PAUSE_PX)) y2=(px(y - PAUSE_PX)) {}
                 }
                 @if y - written_y >= ROW_PX {
-                    text.lt-tick.ll-time x=(px(TIME_PX - 8.0)) y=(px(y + 4.0)) { (milliseconds(*at_ns)) }
+                    text.lt-tick.ll-time x=(px(TIME_PX - 8.0)) y=(px(y + 4.0)) { (milliseconds(*at_ns, self.diagram.origin_ns)) }
                     ({ written_y = *y; PreEscaped("") })
                 }
                 ({ last_ns = Some(*at_ns); PreEscaped("") })
@@ -346,6 +348,6 @@ fn fitted(text: &str, room_px: f64, character_px: f64) -> String {
     format!("{}…", beginning.trim_end())
 }
 
-fn milliseconds(at_ns: u64) -> String {
-    format!("{:.1}", at_ns as f64 / 1e6)
+fn milliseconds(at_ns: u64, origin_ns: u64) -> String {
+    format!("{:.1}", (at_ns as f64 - origin_ns as f64) / 1e6)
 }

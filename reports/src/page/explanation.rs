@@ -1,5 +1,5 @@
-//! The section that explains the verdict. For each violation it shows the minimal counterexample, the longest linearization, the resulting
-//! state, and why the model rejects each pending operation.
+//! The section that explains the verdict. Each violation starts with its diagram and its circumstances. The longest linearization and
+//! the model's reasons for rejecting each pending operation follow, collapsed.
 
 use labrys_checker::verdict::{
     Candidate, CheckVerdict, Evidence, IsolationAnomaly, NonLinearizable, Step, Validity,
@@ -8,18 +8,23 @@ use labrys_history::Completion;
 use maud::{Markup, html};
 
 use super::sections::head;
-use super::{badge, key_fragment, operation_link};
+use super::{badge, context, diagram, key_fragment, operation_link};
+use crate::columns::VIOLATIONS_LIMIT;
 use crate::counterexample;
 use crate::cycle;
-use crate::describe::{count, display_name, plural, shortened};
+use crate::describe::{LINEARIZABLE, count, display_name, plural, shortened};
 use crate::facts::{Facts, REASON_LIMIT};
+use crate::logs::Logs;
+use crate::proof::{Part, Statement};
 use crate::summary;
-use crate::violations::{Violation, faults_before, find};
+use crate::violations::{Violation, find};
 
 /// Maximum number of violations that are explained. The rest are only named.
 const EXPLAINED: usize = 50;
-/// Number of violations that start expanded.
-const EXPANDED: usize = 1;
+/// Number of invariant violations and anomalies that get a diagram, and that are listed without expanding.
+const DETAILED: usize = 30;
+const STATEMENTS_SHOWN: usize = 4;
+const NOT_TO_SCALE: &str = "Time runs to the right and is not to scale.";
 /// Number of final linearization steps that are visible without expanding.
 const STEPS_SHOWN: usize = 10;
 /// Maximum number of steps listed. The timeline's data contains the rest.
@@ -34,16 +39,20 @@ pub(super) fn is_needed(facts: &Facts<'_>) -> bool {
     verdict.validity != Validity::Valid || !facts.violations.is_empty()
 }
 
-pub(super) fn section(facts: &Facts<'_>) -> Markup {
-    if !is_needed(facts) {
+pub(crate) fn section(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
+    if !is_needed(facts) && facts.statements.is_empty() {
         return html! {};
     }
     let rest = facts.violations.get(EXPLAINED..).unwrap_or_default();
     html! {
         section #explanation {
-            h2 { @if facts.inputs.verdict.validity == Validity::Unknown { "Why the verdict is unknown" } @else { "Why the run is invalid" } }
+            @match facts.inputs.verdict.validity {
+                Validity::Valid => h2 { "Anomalies that this isolation level allows" },
+                Validity::Unknown => h2 { "Why the verdict is unknown" },
+                Validity::Invalid => h2.unseen { "Why the run is invalid" },
+            }
             @for (number, violation) in facts.violations.iter().take(EXPLAINED).enumerate() {
-                (violation_article(facts, violation, number < EXPANDED))
+                (violation_article(facts, logs, violation, number))
             }
             @if !rest.is_empty() {
                 p { (plural(rest.len() as u64, "more key")) @if rest.len() == 1 { " is" } @else { " are" } " not linearizable: "
@@ -52,50 +61,65 @@ pub(super) fn section(facts: &Facts<'_>) -> Markup {
                     }
                 }
             }
-            @for check in &facts.inputs.verdict.checks { (other_evidence(facts, check)) }
+            (statements(facts, logs))
             (undecided(facts))
         }
     }
 }
 
-fn violation_article(facts: &Facts<'_>, violation: &Violation<'_>, open: bool) -> Markup {
-    let reason = &violation.partition.reason;
-    let is_in_header = facts.is_main_reason(reason);
+/// Renders a collapsible article for the violation at position `number` of the timeline's list. Only the first is expanded.
+fn article(number: usize, is_violation: bool, title: &Markup, body: &Markup) -> Markup {
     html! {
-        details.violation open[open] {
-            summary {
-                @match &violation.key {
-                    Some(key) => { "Key " code { (shortened(key, 80)) } " is not " (display_name(violation.checker)) },
-                    None => { "The history is not " (display_name(violation.checker)) },
-                }
-                (summary::headline(violation.proof))
-                @if let Some(key) = &violation.key { " " a.show href=(key_fragment(key)) { "show in the timeline" } }
-            }
-            @if !is_in_header { p.reason { (shortened(reason, 600)) } }
-            (minimal(facts, violation.proof))
-            (prefix(facts, violation))
-            (linearization(facts, violation.proof))
-            @if !violation.proof.state.is_empty() { p.state { "Then " strong { (summary::state(&shortened(&violation.proof.state, TEXT_LIMIT))) } "." } }
-            (candidates(facts, violation.proof))
-            (configurations(violation.proof))
-            (missing_parts(violation.proof))
+        details.violation.allowed[!is_violation] open[number == 0 && is_violation] {
+            summary { (title) " " a.show href={ "#violation=" (number) } { "show in the timeline" } }
+            (body)
         }
     }
 }
 
-/// Renders the minimal counterexample.
-fn minimal(facts: &Facts<'_>, proof: &NonLinearizable) -> Markup {
-    let Some(minimal) = &proof.minimal else { return html! {} };
-    html! {
-        figure.minimal {
-            figcaption {
-                (counterexample::caption_subject(minimal)) " not linearizable"
-                @if !minimal.is_minimal { "; fewer may be enough" }
-                " (the distances are not to scale):"
-            }
-            pre { (counterexample::diagram(minimal, facts.inputs.history)) }
-            @if let Some(faults) = faults_before(proof, &facts.operations, &facts.faults) { p { (faults) } }
+fn violation_article(facts: &Facts<'_>, logs: &Logs<'_>, violation: &Violation<'_>, number: usize) -> Markup {
+    let (found, reason) = (violation.proof, &violation.partition.reason);
+    let title = html! {
+        @match &violation.key {
+            Some(key) => { "Key " code { (shortened(key, 80)) } " is not " (display_name(violation.checker)) },
+            None => { "The history is not " (display_name(violation.checker)) },
         }
+        (summary::headline(found))
+    };
+    let body = html! {
+        @if !facts.is_main_reason(reason) { p.reason { (shortened(reason, 600)) } }
+        figure {
+            (diagram::html(facts, &violation.shown, Some(found)))
+            figcaption { (caption(violation)) }
+        }
+        (context::html(facts, logs, &violation.shown, &[]))
+        details.search-result {
+            summary { "The longest linearization, and why nothing can follow it" }
+            @if violation.checker == labrys_checker::Linearizable::NAME { p.soft { (LINEARIZABLE) } }
+            (prefix(facts, violation))
+            (linearization(facts, found))
+            @if !found.state.is_empty() { p.state { "Then " strong { (summary::state(&shortened(&found.state, TEXT_LIMIT))) } "." } }
+            (candidates(facts, found))
+            (configurations(found))
+        }
+        (missing_parts(found))
+    };
+    article(number, true, &title, &body)
+}
+
+fn caption(violation: &Violation<'_>) -> Markup {
+    let shown = &violation.shown;
+    html! {
+        @match &violation.proof.minimal {
+            Some(minimal) => {
+                (counterexample::caption_subject(minimal)) " not linearizable"
+                @if !minimal.is_minimal { "; fewer may be enough" } ". "
+            },
+            None => "The last operations before the violation. ",
+        }
+        @if let Some(omitted) = &shown.omitted { strong { (omitted) } " " }
+        @if shown.operations.iter().any(|shown| shown.part == Part::Context) { "Dotted bars are not among them; the explanation mentions them. " }
+        (NOT_TO_SCALE)
     }
 }
 
@@ -226,52 +250,68 @@ fn missing_parts(proof: &NonLinearizable) -> Markup {
     }
 }
 
-/// Renders anomalies and violated invariants, with links to their events.
-fn other_evidence(facts: &Facts<'_>, check: &CheckVerdict) -> Markup {
-    html! {
-        @for evidence in check.all_evidence().take(EXPLAINED * 4) {
-            @if let Evidence::Anomaly(anomaly) = evidence { (anomaly_article(facts, anomaly)) }
-            @if let Evidence::Broken { what, events } = evidence {
-                div.broken {
-                    p { strong { (display_name(&check.checker)) } ": " (shortened(what, 600)) }
-                    @if !events.is_empty() {
-                        p.soft { "Events: " @for index in events.iter().take(100) { (event_link(facts, *index)) " " } }
+/// Renders violated invariants and transactional anomalies.
+fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
+    let first = facts.violations.len().min(VIOLATIONS_LIMIT);
+    let render = |(position, statement): (usize, &Statement<'_>)| {
+        let is_detailed = position < DETAILED;
+        let (title, evidence) = match statement.evidence {
+            Evidence::Anomaly(anomaly) => {
+                let named = anomaly.transactions.iter().take(6).map(|one| format!("#{}", one.operation));
+                let title =
+                    format!("{}: {}", summary::anomaly_title(anomaly), Vec::from_iter(named).join(", "));
+                (title, anomaly_body(facts, anomaly))
+            }
+            _ => (
+                format!("{}: {}", display_name(&statement.check.checker), shortened(statement.what, 600)),
+                html! { @if !statement.events.is_empty() {
+                    p.soft { "Events: " @for index in statement.events.iter().take(100) { (event_link(facts, *index)) " " } }
+                } },
+            ),
+        };
+        let body = html! {
+            div.evidence {
+                div { (evidence) }
+                @if is_detailed {
+                    figure {
+                        (diagram::html(facts, &statement.proof, None))
+                        @if !statement.proof.operations.is_empty() { figcaption { (NOT_TO_SCALE) } }
                     }
                 }
             }
+            @if is_detailed { (context::html(facts, logs, &statement.proof, &statement.events)) }
+        };
+        article(first + position, statement.is_violation, &html! { (title) }, &body)
+    };
+    let articles: Vec<Markup> = facts.statements.iter().enumerate().map(render).collect();
+    let (shown, hidden) = articles.split_at(articles.len().min(STATEMENTS_SHOWN));
+    html! {
+        @for article in shown { (article) }
+        @if !hidden.is_empty() {
+            details { summary { (plural(hidden.len() as u64, "more case")) } @for article in hidden { (article) } }
         }
     }
 }
 
-/// Renders a transactional anomaly: its transactions and the dependencies that form its cycle.
-fn anomaly_article(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
-    let numbered = (1..).zip(&anomaly.transactions).take(STEPS_LIMIT);
+/// Renders a transactional anomaly as a cycle, or else as text.
+fn anomaly_body(facts: &Facts<'_>, anomaly: &IsolationAnomaly) -> Markup {
+    let place = |index: u64| {
+        let node = find(&facts.operations, index).and_then(|position| facts.nodes.serving(position));
+        node.map(|node| format!("on {}", node.name)).unwrap_or_default()
+    };
     html! {
-        details.violation open {
-            summary { (summary::anomaly_title(anomaly)) }
-            div.scroll { table {
-                thead { (head(&["transaction", "operation", "process", "micro-operations", "interval"])) }
-                tbody { @for (number, transaction) in numbered { tr data-operation=(transaction.operation) {
-                    td { "T" (number) }
-                    td { (operation_link(transaction.operation)) }
-                    (operation_cells(facts, transaction.operation, &transaction.description))
-                } } }
+        @if let Some(picture) = cycle::svg(anomaly, place) {
+            figure { (picture) figcaption { "Each transaction must precede the next, and the last the first." } }
+        } @else {
+            @if anomaly.dependencies.is_empty() { p { (shortened(&anomaly.what, 600)) } }
+            ul.transactions { @for (number, transaction) in (1..).zip(&anomaly.transactions).take(STEPS_LIMIT) {
+                li { "T" (number) " = " (operation_link(transaction.operation)) " " code { (shortened(&transaction.description, TEXT_LIMIT)) } }
             } }
-            @if anomaly.dependencies.is_empty() {
-                p { (shortened(&anomaly.what, 600)) }
-            } @else {
-                div.columns {
-                    div.reasons {
-                        ol { @for dependency in anomaly.dependencies.iter().take(STEPS_LIMIT) {
-                            li { (shortened(&dependency.reason, TEXT_LIMIT)) " " span.soft { "(" (display_name(&dependency.kind)) ")" } }
-                        } }
-                        p { "This is a contradiction." }
-                    }
-                    @if let Some(picture) = cycle::svg(anomaly) { (picture) }
-                }
-            }
-            @if !anomaly.is_shortest { p.soft { "A shorter cycle may exist: the search reached its limit." } }
+            ol { @for dependency in anomaly.dependencies.iter().take(STEPS_LIMIT) {
+                li { (shortened(&dependency.reason, TEXT_LIMIT)) " " span.soft { "(" (display_name(&dependency.kind)) ")" } }
+            } }
         }
+        @if !anomaly.is_shortest { p.soft { "A shorter cycle may exist: the search reached its limit." } }
     }
 }
 

@@ -1,69 +1,101 @@
 //! Renders `index.html`, a self-contained page that needs no network and is readable without JavaScript.
 //!
-//! It shows the verdict, the repeat command, the explanation, the timeline, operations and faults, and then the remaining details. Empty
-//! sections are omitted. The scripts in `assets/` draw the interactive timeline from the data of [`crate::columns`].
+//! After the verdict, an invalid run opens on its proof and a valid run on a summary of what it exercised. The timeline, the logs and the
+//! details follow. Empty sections are omitted. The scripts in `assets/` draw the interactive timeline from the data of [`crate::columns`].
 
-mod explanation;
-mod sections;
+mod context;
+mod diagram;
+pub(crate) mod explanation;
+pub(crate) mod head;
+pub(crate) mod sections;
 
 use labrys_checker::verdict::Validity;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::columns;
 use crate::describe::shortened;
 use crate::facts::Facts;
+use crate::logs::Logs;
 use crate::report::Rendered;
 use crate::summary;
 
 const STYLE: &str = include_str!("../assets/report.css");
-const SCRIPT: [&str; 4] = [
+const SCRIPT: [&str; 6] = [
+    include_str!("../assets/dom.js"),
     include_str!("../assets/data.js"),
+    include_str!("../assets/logs.js"),
     include_str!("../assets/draw.js"),
     include_str!("../assets/overview.js"),
     include_str!("../assets/timeline.js"),
 ];
 
+/// The characters that are percent-encoded in a part of a URL.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+/// The pages run their own inline scripts and styles, and can load nothing. Only the live view connects to its server.
+const POLICY: &str =
+    "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'";
+
 /// Renders the page. The SVGs in `pictures` come from this crate, so they are embedded without escaping.
 pub(crate) fn html(facts: &Facts<'_>, pictures: &Rendered) -> String {
+    let validity = facts.inputs.verdict.validity;
     let run = facts.inputs.run;
-    let verdict = facts.inputs.verdict;
-    let title = format!("{} {}", summary::word(verdict.validity), shortened(&run.name, 200));
+    let subject = if run.system.is_empty() { &run.name } else { &run.system };
+    let title = format!("{} {} · {}", summary::word(validity), facts.headline(), shortened(subject, 200));
+    let logs = Logs::of(facts);
+    let is_explained = explanation::is_needed(facts);
+    let summary = html! {
+        (sections::exercised(facts))
+        (sections::plot(facts, "rate", "Rate", &pictures.rate_svg))
+    };
+    let body = html! {
+        body class=(validity_class(validity)) data-timeline="not started" {
+            (head::header(facts))
+            (navigation(facts, &logs))
+            main {
+                @if !is_explained { (summary) }
+                (explanation::section(facts, &logs))
+                @if let Some(svg) = &pictures.total_svg { (sections::plot(facts, "total", "Total balance", svg)) }
+                (sections::timeline(facts, &pictures.timeline_svg))
+                (sections::logs(facts, &logs))
+                @if is_explained { (summary) }
+                (sections::faults(facts))
+                (sections::plot(facts, "latency", "Latency", &pictures.latency_svg))
+                @if let Some(svg) = &pictures.clock_svg { (sections::plot(facts, "clock", "Clocks", svg)) }
+                (sections::keys(facts))
+                (sections::observer(facts))
+                (sections::configuration(facts))
+                (sections::versions(facts))
+            }
+            script type="application/json" id="timeline-data" { (PreEscaped(columns::json(facts, &logs))) }
+            script { @for part in SCRIPT { (PreEscaped(part)) } }
+        }
+    };
+    document(title.trim_end_matches([' ', '·']), &body)
+}
+
+/// Wraps a `body` element in a document with the shared style sheet.
+pub(crate) fn document(title: &str, body: &Markup) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
+                meta http-equiv="Content-Security-Policy" content=(POLICY);
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 meta name="generator" content={ "Labrys " (env!("CARGO_PKG_VERSION")) };
-                title { (title.trim()) " · Labrys" }
+                title { (title) " · Labrys" }
                 style { (PreEscaped(STYLE)) }
             }
-            body class=(validity_class(verdict.validity)) data-timeline="not started" {
-                (sections::headline(facts))
-                (navigation(facts))
-                main {
-                    (explanation::section(facts))
-                    (sections::timeline(facts, &pictures.timeline_svg))
-                    (sections::exercised(facts))
-                    (sections::plot(facts, "latency", "Latency", &pictures.latency_svg))
-                    (sections::plot(facts, "rate", "Rate", &pictures.rate_svg))
-                    @if let Some(svg) = &pictures.clock_svg { (sections::plot(facts, "clock", "Clocks", svg)) }
-                    (sections::keys(facts))
-                    (sections::observer(facts))
-                    (sections::configuration(facts))
-                    (sections::versions(facts))
-                }
-                script type="application/json" id="timeline-data" { (PreEscaped(columns::json(facts))) }
-                script { @for part in SCRIPT { (PreEscaped(part)) } }
-            }
+            (body)
         }
     };
     page.into_string()
 }
 
 /// Returns the CSS class that colours a result.
-fn validity_class(validity: Validity) -> &'static str {
+pub(crate) fn validity_class(validity: Validity) -> &'static str {
     match validity {
         Validity::Valid => "valid",
         Validity::Unknown => "unknown",
@@ -72,19 +104,20 @@ fn validity_class(validity: Validity) -> &'static str {
 }
 
 /// Renders a result as a small coloured label.
-fn badge(validity: Validity) -> Markup {
+pub(crate) fn badge(validity: Validity) -> Markup {
     html! { span.badge.(validity_class(validity)) { (summary::word(validity)) } }
 }
 
-fn navigation(facts: &Facts<'_>) -> Markup {
+fn navigation(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
     let explained = explanation::is_needed(facts);
     html! {
         nav aria-label="Sections" {
-            @if explained { a href="#explanation" { "Explanation" } }
+            @if explained { a href="#explanation" { "Explanation" } } @else { a href="#exercised" { "Summary" } }
             a href="#timeline" { "Timeline" }
-            a href="#exercised" { "Operations" }
+            @if !logs.lines.is_empty() || !logs.files.is_empty() { a href="#logs" { "Logs" } }
+            @if explained { a href="#exercised" { "Summary" } }
+            @if !facts.faults.is_empty() { a href="#faults" { "Faults" } }
             a href="#latency" { "Latency" }
-            a href="#rate" { "Rate" }
             @if !facts.keys.is_empty() { a href="#keys" { "Keys" } }
             @if sections::has_observations(facts) { a href="#observer" { "Observations" } }
             @if !facts.inputs.run.configuration.is_empty() { a href="#configuration" { "Configuration" } }
@@ -95,15 +128,13 @@ fn navigation(facts: &Facts<'_>) -> Markup {
 
 /// Returns the URL fragment that selects a key, e.g. `#key=7`, percent-encoded.
 fn key_fragment(key: &str) -> String {
-    let mut fragment = String::from("#key=");
-    for byte in key.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            fragment.push(byte as char);
-        } else {
-            fragment.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    fragment
+    format!("#key={}", utf8_percent_encode(key, RESERVED))
+}
+
+/// Percent-encodes a relative path. The result cannot name a scheme or another host.
+pub(crate) fn encoded_path(path: &str) -> String {
+    let parts = path.split('/').filter(|part| !part.is_empty());
+    parts.map(|part| utf8_percent_encode(part, RESERVED).to_string()).collect::<Vec<_>>().join("/")
 }
 
 fn operation_link(index: u64) -> Markup {
@@ -118,5 +149,12 @@ mod tests {
     fn key_fragments_are_percent_encoded() {
         assert_eq!(key_fragment("7"), "#key=7");
         assert_eq!(key_fragment("\"ä b\"&<"), "#key=%22%C3%A4%20b%22%26%3C");
+    }
+
+    #[test]
+    fn encoded_paths_stay_relative() {
+        assert_eq!(encoded_path("../nodes/n 1/a.log"), "../nodes/n%201/a.log");
+        assert_eq!(encoded_path("javascript:alert(1)"), "javascript%3Aalert%281%29");
+        assert_eq!(encoded_path("//example.org/x"), "example.org/x");
     }
 }

@@ -1,18 +1,20 @@
-//! All sections of the page except the explanation.
+//! All sections of the page except the head and the explanation.
 
 use std::collections::BTreeMap;
 
-use labrys_checker::Linearizable;
 use labrys_checker::invariants::KindCoverage;
 use labrys_checker::verdict::{CheckVerdict, Validity};
 use labrys_sanitize::text;
 use maud::{Markup, PreEscaped, html};
 
+use super::head::{file_link, overview};
 use super::{badge, key_fragment, validity_class};
-use crate::describe::{LINEARIZABLE, Times, count, display_name, plural, shortened};
+use crate::describe::{Times, count, display_name, plural, shortened};
 use crate::facts::{Facts, KeyFacts, REASON_LIMIT};
 use crate::faults::Fault;
-use crate::summary::{self, milliseconds};
+use crate::logs::Logs;
+use crate::partition;
+use crate::summary::milliseconds;
 
 /// Number of table rows that are visible without expanding.
 const ROWS_SHOWN: usize = 30;
@@ -20,33 +22,12 @@ const ROWS_SHOWN: usize = 30;
 const KEYS_SHOWN: usize = 200;
 /// Maximum number of key links. The timeline's key selector has all keys.
 const KEYS_LIMIT: usize = 5_000;
+/// Maximum number of partitions that are drawn.
+const GRAPHS_LIMIT: usize = 300;
 /// Maximum number of observations listed.
 const OBSERVATIONS_LIMIT: usize = 1_000;
 /// Maximum length of untrusted text in a table, in characters.
 const TEXT_LIMIT: usize = 300;
-
-pub(super) fn headline(facts: &Facts<'_>) -> Markup {
-    let run = facts.inputs.run;
-    let verdict = facts.inputs.verdict;
-    html! {
-        header.(validity_class(verdict.validity)) {
-            p.verdict role="status" { (summary::word(verdict.validity)) }
-            h1 { @if run.name.is_empty() { "Consistency report" } @else { (shortened(&run.name, TEXT_LIMIT)) } }
-            p.reason { (facts.reason()) }
-            @if facts.violations.iter().any(|violation| violation.checker == Linearizable::NAME) { p.soft { (LINEARIZABLE) } }
-            dl.repeat {
-                @if let Some(seed) = run.seed { dt { "Seed" } dd { code { (seed) } } }
-                @if !run.started.is_empty() { dt { "Started" } dd { time datetime=(display_name(&run.started)) { (display_name(&run.started)) } } }
-                dt { "Duration" } dd { (facts.times.duration(facts.end_ns)) }
-                @for (what, address) in &run.files { dt { (display_name(what)) } dd { a href=(text::line(address)) { (text::line(address)) } } }
-                @if !run.command.is_empty() {
-                    dt { "Repeat" }
-                    dd { code #command { (text::line(&run.command)) } " " button #copy type="button" hidden { "Copy" } }
-                }
-            }
-        }
-    }
-}
 
 pub(super) fn configuration(facts: &Facts<'_>) -> Markup {
     let pairs = &facts.inputs.run.configuration;
@@ -64,13 +45,13 @@ pub(super) fn configuration(facts: &Facts<'_>) -> Markup {
 pub(super) fn exercised(facts: &Facts<'_>) -> Markup {
     html! {
         section #exercised {
-            h2 { "Operations, checks and faults" }
+            h2 { "What the run exercised" }
+            (overview(facts))
             div.columns {
-                (functions(facts))
-                (checks(facts))
+                div.scroll { (functions(facts)) }
+                div.scroll { (checks(facts)) }
             }
-            (faults(facts))
-            @for line in crate::exercised::lines(facts) { p { (line) } }
+            (coverage(facts))
         }
     }
 }
@@ -145,8 +126,8 @@ fn statistics(check: &CheckVerdict) -> Markup {
     }
 }
 
-fn faults(facts: &Facts<'_>) -> Markup {
-    let row = |fault: &Fault| {
+pub(crate) fn faults(facts: &Facts<'_>) -> Markup {
+    let row = |(position, fault): (usize, &Fault)| {
         let end_ns = fault.end_ns(facts.end_ns);
         let (class, sign) = match fault.took_effect {
             Some(true) => ("effect", "✓ "),
@@ -156,7 +137,8 @@ fn faults(facts: &Facts<'_>) -> Markup {
         html! {
             tr {
                 th scope="row" { (display_name(&fault.kind)) }
-                td { (shortened(&fault.what, TEXT_LIMIT)) }
+                td id={ "fault-" (position) } { (shortened(&fault.what, TEXT_LIMIT))
+                    @if position < GRAPHS_LIMIT { @if let Some(graph) = partition::svg(fault, &facts.nodes) { (graph) } } }
                 td.number { a href=(format!("#t={}-{}", fault.apply_ns, end_ns)) { (facts.times.time(fault.apply_ns)) } }
                 td.number { (facts.times.duration(end_ns.saturating_sub(fault.apply_ns)))
                     @if fault.undone_ns.is_none() { " (never undone)" } }
@@ -166,11 +148,12 @@ fn faults(facts: &Facts<'_>) -> Markup {
             }
         }
     };
-    let rows: Vec<Markup> = facts.faults.iter().map(row).collect();
+    let rows: Vec<Markup> = facts.faults.iter().enumerate().map(row).collect();
     let columns = ["fault", "details", "start", "duration", "took effect?", "evidence"];
     html! {
-        @if rows.is_empty() { p.none { "No faults were injected." } } @else { (table("Faults", &columns, &rows)) }
-        (coverage(facts))
+        @if !rows.is_empty() {
+            section #faults { h2 { "Faults" } (table("A partition's graph shows the links that still work", &columns, &rows)) }
+        }
     }
 }
 
@@ -196,14 +179,11 @@ fn coverage(facts: &Facts<'_>) -> Markup {
             (table("Fault coverage by kind", &["kind", "planned", "applied", "took effect", "active for",
                 "operations while active", "not ok", "slow"], &rows))
         }
-        @if let Some(ms) = facts.recovery_ms.filter(|_| !facts.faults.is_empty()) {
-            p { "The system recovered " (milliseconds(ms)) " after the last fault was undone." }
-        }
     }
 }
 
 /// Renders a header row.
-pub(super) fn head(columns: &[&str]) -> Markup {
+pub(crate) fn head(columns: &[&str]) -> Markup {
     html! { tr { @for name in columns { th scope="col" { (name) } } } }
 }
 
@@ -241,8 +221,31 @@ pub(super) fn timeline(facts: &Facts<'_>, svg: &str) -> Markup {
     }
 }
 
+/// Renders the container of the log viewer, and links to the log files.
+pub(super) fn logs(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
+    html! {
+        @if !logs.lines.is_empty() || !logs.files.is_empty() {
+            section #logs {
+                h2 { "Logs" }
+                div #log-viewer { noscript { p { "The merged logs need JavaScript." } } }
+                ul.files { @for file in &logs.files {
+                    li { (file_link(&file.log.path)) " " span.soft {
+                        (plural(file.lines as u64, "line"))
+                        @if file.included == 0 && file.lines > 0 { ", not merged: no known timestamps" }
+                        @else if file.is_cut { ", " (count(file.included as u64)) " merged: those near faults and the violation" }
+                    } }
+                } }
+                @if logs.files.is_empty() { p.soft { "The nodes left no logs. These are the events of the nemesis and the observer." } }
+                @else if facts.fault_kinds.iter().any(|kind| kind == "clock") {
+                    p.soft { "Lines are placed by their own timestamps, which clock faults can shift." }
+                }
+            }
+        }
+    }
+}
+
 /// Renders a plot over time, or a note if the history has no times.
-pub(super) fn plot(facts: &Facts<'_>, id: &str, title: &str, svg: &str) -> Markup {
+pub(crate) fn plot(facts: &Facts<'_>, id: &str, title: &str, svg: &str) -> Markup {
     html! {
         section.plot id=(id) {
             h2 { (title) }

@@ -1,144 +1,204 @@
-//! Tests the page in headless Chromium, which runs the script and dumps the DOM. The script reports its status in attributes of the
-//! body.
+//! Drives the report and the index in headless Chromium.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
+use labrys_browser::Browser;
+use labrys_checker::verdict::Validity;
 use labrys_prerequisites::requires;
-use labrys_reports::report::Rendered;
+use labrys_reports::runs::{Links, RunSummary, index};
+use serde_json::json;
 
-use crate::page::hostile;
-use crate::support::{large_run, run, valid_run};
+use crate::page::{HOSTILE, hostile};
+use crate::support::{large_run, run, split_brain, valid_run};
 
-fn chromium() -> &'static str {
-    let names = ["chromium", "chromium-browser", "google-chrome"];
-    let found = names.into_iter().find(|name| {
-        Command::new(name).arg("--version").output().is_ok_and(|output| output.status.success())
-    });
-    found.expect("Chromium is installed")
-}
+const READY: &str = "document.body.dataset.timeline == 'ready'";
 
-/// The document after its scripts have run.
-fn dumped(browser: &str, profile: &Path, address: &str) -> String {
-    let output = Command::new(browser)
-        .args(["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run"])
-        .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
-        .args(["--window-size=1400,1000", "--virtual-time-budget=20000", "--dump-dom"])
-        .arg(format!("--user-data-dir={}", profile.display()))
-        .arg(address)
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
-
+/// A browser that shows one file.
 struct Opened {
-    dom: String,
+    browser: Browser,
+    directory: tempfile::TempDir,
 }
 
 impl Opened {
-    /// Opens a page at a URL fragment.
-    fn page(browser: &str, rendered: &Rendered, fragment: &str) -> Opened {
-        let directory = tempfile::tempdir().unwrap();
-        let path: PathBuf = directory.path().join("index.html");
-        std::fs::write(&path, &rendered.index_html).unwrap();
-        let address = format!("file://{}{fragment}", path.display());
-        Opened { dom: dumped(browser, &directory.path().join("profile"), &address) }
+    fn page(html: &str, width: u32) -> Opened {
+        let mut opened =
+            Opened { browser: Browser::start(width, 900), directory: tempfile::tempdir().unwrap() };
+        std::fs::write(opened.directory.path().join("index.html"), html).unwrap();
+        opened.reload("");
+        opened
+    }
+
+    fn reload(&mut self, fragment: &str) {
+        self.browser.open_file(&self.directory.path().join("index.html"), fragment);
     }
 
     /// Returns the body's attribute `data-NAME`.
-    fn status(&self, name: &str) -> &str {
-        let body = &self.dom[self.dom.find("<body").unwrap()..];
-        let (_, value) =
-            body.split_once(&format!("data-{name}=\"")).unwrap_or_else(|| panic!("no data-{name}"));
-        value.split_once('"').unwrap().0
+    fn number(&mut self, name: &str) -> u64 {
+        self.browser.wait_for(READY);
+        self.browser.evaluate(&format!("+document.body.getAttribute('data-{name}')")).as_u64().unwrap()
     }
 
-    fn number(&self, name: &str) -> u64 {
-        self.status(name).parse().unwrap()
+    fn wait_for_text(&mut self, selector: &str, text: &str) {
+        self.browser.wait_for(&format!("$({}).innerText.includes({})", json!(selector), json!(text)));
     }
 
-    fn assert_ready(&self) {
-        assert_eq!((self.status("timeline"), self.status("errors")), ("ready", "0"));
+    /// Asserts that the page logged no error and requested nothing but itself.
+    fn assert_clean(&mut self) {
+        let page = self.directory.path().canonicalize().unwrap().join("index.html");
+        self.browser.assert_clean(&format!("file://{}", page.display()));
     }
 }
 
 #[requires("a browser")]
 #[test]
-fn a_valid_run_is_shown_whole() {
-    let browser = chromium();
-    let opened = Opened::page(browser, &valid_run().rendered(), "");
-    opened.assert_ready();
-    assert_eq!((opened.number("operations"), opened.number("selected-operations")), (400, 400));
+fn a_valid_run_opens_on_its_summary_and_its_timeline_can_be_filtered() {
+    let mut page = Opened::page(&valid_run().rendered().index_html, 1400);
+    assert_eq!(page.browser.evaluate("$('main section').id"), "exercised");
+    assert_eq!((page.number("operations"), page.number("selected-operations")), (400, 400));
     // Bars narrower than a pixel may share one.
-    assert!(opened.number("drawn") > 300, "{} bars", opened.number("drawn"));
+    assert!(page.number("drawn") > 300);
+    page.browser.click("#interactive fieldset input");
+    let not_ok = valid_run()
+        .history
+        .operations()
+        .iter()
+        .filter(|op| op.completion().kind().to_string() != "ok")
+        .count();
+    assert_eq!(page.number("selected-operations"), not_ok as u64);
+    page.assert_clean();
 }
 
 #[requires("a browser")]
 #[test]
-fn a_violation_opens_at_its_key_and_its_window() {
-    let browser = chromium();
+fn links_lead_to_a_key_an_operation_and_back_to_the_violation() {
     let run = run();
-    let opened = Opened::page(browser, &run.rendered(), "");
-    opened.assert_ready();
+    let mut page = Opened::page(&run.rendered().index_html, 1400);
     let partitions = &run.verdict.checks[0].partitions;
     let invalid = partitions.iter().find(|partition| !partition.evidence.is_empty()).unwrap();
-    assert_eq!(opened.number("selected-operations"), invalid.operations);
-    assert!((5..100).contains(&opened.number("drawn")), "{} bars", opened.number("drawn"));
-    assert!(opened.dom.contains(&format!("key {}, {} of 400 operations", invalid.key, invalid.operations)));
+    let opening_view = page.browser.text(".range");
+    assert!(
+        opening_view.starts_with(&format!("key {}, {} of 400 operations", invalid.key, invalid.operations))
+    );
+    page.browser.click("a[href='#key=1']");
+    page.wait_for_text(".range", &format!("key 1, {} of 400", partitions[1].operations));
+    page.browser.click("a.show");
+    page.wait_for_text(".range", &opening_view);
+    page.browser.click(".diagram .culprit");
+    page.wait_for_text(".panel", "#505");
+    page.assert_clean();
 }
 
 #[requires("a browser")]
 #[test]
-fn a_url_fragment_filters_by_key_and_selects_an_operation() {
-    let browser = chromium();
-    let run = run();
-    let rendered = run.rendered();
-    let key = Opened::page(browser, &rendered, "#key=1");
-    key.assert_ready();
-    assert_eq!(key.number("selected-operations"), run.verdict.checks[0].partitions[1].operations);
-    let operation = run.history.operations()[300].invoke_index();
-    let selected = Opened::page(browser, &rendered, &format!("#op={operation}"));
-    selected.assert_ready();
-    assert!(selected.dom.contains(&format!("<td>#{operation}  ")), "the panel shows the operation");
+fn the_page_names_the_node_at_fault_and_its_logs_follow_the_timeline() {
+    let mut page = Opened::page(&split_brain().rendered().index_html, 1400);
+    assert!(
+        page.browser.text("header").contains("Stale read")
+            && page.browser.text("header").contains("db 1.2.3")
+    );
+    let culprit = page.browser.text(".served .unplaceable");
+    assert!(culprit.contains("n1\tleader of term 1, cut off from n2 n3"), "{culprit}");
+    assert_eq!(page.browser.evaluate("$$('.diagram .leader').length"), 2);
+    assert!(
+        page.browser
+            .text(".leaders")
+            .starts_with("Two leaders: n1 still considered itself the leader for 6.00 s")
+    );
+    assert_eq!(
+        page.browser.evaluate("$$('.active .partition line').length"),
+        1,
+        "only n2 and n3 are connected"
+    );
+    assert!(page.browser.text(".excerpt").contains("n1\ttick 49"));
+    let inside = "$$('#log-viewer .inside').map(row => row.lastChild.textContent)";
+    page.browser.wait_for(&format!("{inside}.includes('tick 49') && !{inside}.includes('tick 90')"));
+    page.browser.type_into("#interactive canvas", "0");
+    page.browser.wait_for(&format!("{inside}.includes('tick 90')"));
+    page.browser.type_into("#log-viewer input", "tick 90");
+    page.wait_for_text("#log-viewer", "1 of ");
+    page.browser.click("#log-viewer tbody button");
+    page.wait_for_text(".range", "8.750000 s – 9.250000 s");
+    page.assert_clean();
+}
+
+#[requires("a browser")]
+#[test]
+fn the_address_restores_the_view() {
+    let mut page = Opened::page(&split_brain().rendered().index_html, 1400);
+    let opening_view = page.browser.text(".range");
+    page.browser.type_into("#group", "n");
+    page.browser.type_into("#interactive input[type=search]", "n1");
+    page.wait_for_text(".search", "2 found");
+    page.browser.type_into("#interactive canvas", "e+");
+    page.browser.wait_for(&format!(
+        "$('.range').innerText != {} && location.hash.includes('op=')",
+        json!(opening_view)
+    ));
+    let view = "[$('.range').innerText.split('(')[1], $('.panel').innerText, $('#group').value, $('.search input').value]";
+    let (before, fragment) = (page.browser.evaluate(view), page.browser.evaluate("location.hash"));
+    assert_eq!((&before[2], &before[3]), (&json!("node"), &json!("n1")));
+    page.reload(fragment.as_str().unwrap());
+    page.browser.wait_for(&format!("JSON.stringify({view}) == JSON.stringify({before})"));
+    page.assert_clean();
 }
 
 #[requires("a browser")]
 #[test]
 fn a_hundred_thousand_operations_are_shown() {
-    let browser = chromium();
-    let opened = Opened::page(browser, &large_run().rendered(), "#t=0-40000000000");
-    opened.assert_ready();
-    assert_eq!(opened.number("operations"), 100_000);
-    assert!(opened.number("drawn") > 0);
+    let mut page = Opened::page(&large_run().rendered().index_html, 1400);
+    assert_eq!(page.number("operations"), 100_000);
+    assert!(page.number("drawn") > 0);
+    page.assert_clean();
 }
 
 #[requires("a browser")]
 #[test]
-fn hostile_text_runs_nothing_and_breaks_nothing() {
-    let browser = chromium();
-    let opened = Opened::page(browser, &hostile(), "");
-    opened.assert_ready();
-    assert_eq!((opened.number("operations"), opened.number("selected-operations")), (1, 1));
-}
-
-#[requires("a browser")]
-#[test]
-fn the_pictures_are_well_formed_xml() {
-    let browser = chromium();
-    for rendered in [hostile(), run().rendered()] {
-        let pictures = [rendered.timeline_svg, rendered.latency_svg, rendered.rate_svg];
-        for (picture, name) in pictures.iter().zip(["timeline", "latency", "rate"]) {
-            let directory = tempfile::tempdir().unwrap();
-            let path = directory.path().join("picture.svg");
-            std::fs::write(&path, picture).unwrap();
-            let dom =
-                dumped(browser, &directory.path().join("profile"), &format!("file://{}", path.display()));
-            assert!(
-                dom.contains("<svg") && !dom.contains("parsererror"),
-                "{name}: {}",
-                &dom[..dom.len().min(600)]
-            );
+fn hostile_text_runs_nothing_and_a_phone_needs_no_sideways_scrolling() {
+    for rendered in [hostile(), split_brain().rendered()] {
+        let mut page = Opened::page(&rendered.index_html, 390);
+        assert!(page.number("selected-operations") > 0);
+        let wide = "$$('body *').filter(e => !e.closest('.scroll, figure, .lines') && e.getBoundingClientRect().right > 390)";
+        assert_eq!(page.browser.evaluate(&format!("{wide}.map(e => e.outerHTML.slice(0, 60))")), json!([]));
+        assert_eq!(page.browser.evaluate("document.documentElement.scrollWidth"), 390);
+        for svg in [rendered.timeline_svg, rendered.latency_svg, rendered.rate_svg] {
+            let parse = format!("new DOMParser().parseFromString({}, 'image/svg+xml')", json!(svg));
+            assert_eq!(page.browser.evaluate(&format!("{parse}.querySelectorAll('parsererror').length")), 0);
         }
+        page.assert_clean();
     }
+}
+
+#[requires("a browser")]
+#[test]
+fn the_index_sorts_filters_and_groups_runs() {
+    let summary = |seed: u64| {
+        let is_invalid = seed % 100 == 7;
+        RunSummary {
+            seed: Some(seed),
+            workload: if seed.is_multiple_of(2) { "bank" } else { HOSTILE }.to_owned(),
+            validity: Some(if is_invalid { Validity::Invalid } else { Validity::Valid }),
+            signatures: Vec::from_iter(is_invalid.then(|| HOSTILE.to_owned())),
+            reason: HOSTILE.to_owned(),
+            path: format!("javascript:{HOSTILE}"),
+            has_report: true,
+            ..RunSummary::default()
+        }
+    };
+    let runs: Vec<RunSummary> = (1..=1_000).map(summary).collect();
+    let mut page = Opened::page(&index(HOSTILE, &runs, Links::Files), 1400);
+    assert_eq!(page.browser.text("td.seed"), "7", "failures come first");
+    assert_eq!(page.browser.evaluate("$$('a[href]').every(link => link.protocol == 'file:')"), true);
+    for first in ["1", "1000"] {
+        page.browser.click(".runs th:nth-child(8) button");
+        assert_eq!(page.browser.text("td.seed"), first);
+    }
+    page.browser.type_into("#runs input", "bank");
+    page.wait_for_text("#matches", "500 of 1,000 runs");
+    let fragment = page.browser.evaluate("location.hash");
+    page.reload(fragment.as_str().unwrap());
+    assert_eq!(
+        (page.browser.text("#matches"), page.browser.text("td.seed")),
+        ("500 of 1,000 runs".into(), "1000".into())
+    );
+    page.browser.click(".groups a");
+    page.wait_for_text("#matches", "10 of 1,000 runs");
+    page.assert_clean();
 }

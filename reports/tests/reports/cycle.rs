@@ -19,10 +19,10 @@ fn page(descriptions: &[&str]) -> String {
     });
     let dependencies = (1..=number).map(|earlier| {
         let later = earlier % number + 1;
-        let why = format!("T{earlier} did not see T{later}'s append of 1 to key :y");
+        let why = format!("T{earlier} did not see T{later}'s append of 1 to key 7");
         TransactionDependency {
             kind: "rw".to_owned(),
-            key: ":y".into(),
+            key: 7.into(),
             reason: format!("{why}, so T{earlier} comes before T{later}"),
         }
     });
@@ -51,31 +51,18 @@ fn picture(page: &str) -> Option<String> {
 }
 
 #[test]
-fn each_transaction_has_an_arrow_to_the_next_one_and_the_last_to_the_first() {
-    let page = page(&["append :x 1, read :y → []", "append :y 1, read :x → []"]);
-    insta::assert_snapshot!(picture(&page).unwrap(), @r#"
-    <svg class="cycle" viewBox="0 0 340 179" width="340" height="179" role="img" aria-label="G2-item of 2 transactions">
-    <rect x="20.0" y="1.0" width="319.0" height="40.0" rx="4">
-    </rect>
-    <text class="name" x="28.0" y="17.0">T1 = #0</text>
-    <text class="what" x="28.0" y="33.0">append :x 1, read :y → []</text>
-    <path d="M36.0 41.0V89.0">
-    </path>
-    <path class="head" d="M36.0 89.0L32.5 81.0L39.5 81.0Z">
-    </path>
-    <text class="reason" x="52.0" y="61.0">T1 did not see T2's append of 1 to key</text>
-    <text class="reason" x="52.0" y="77.0">:y (rw)</text>
-    <rect x="20.0" y="89.0" width="319.0" height="40.0" rx="4">
-    </rect>
-    <text class="name" x="28.0" y="105.0">T2 = #1</text>
-    <text class="what" x="28.0" y="121.0">append :y 1, read :x → []</text>
-    <path d="M36.0 129.0V177.0H8.0V17.0H20.0">
-    </path>
-    <path class="head" d="M20.0 17.0L12.0 20.5L12.0 13.5Z">
-    </path>
-    <text class="reason" x="52.0" y="149.0">T2 did not see T1's append of 1 to key</text>
-    <text class="reason" x="52.0" y="165.0">:y (rw)</text>
-    "#);
+fn each_edge_joins_the_micro_operations_that_cause_it() {
+    let picture =
+        picture(&page(&["append 7 1, read 8 → [], read 7 → []", "read 7 → [], append 7 2"])).unwrap();
+    let y_of = |element: &str| -> f64 {
+        element.split(" y=\"").nth(1).unwrap().split('"').next().unwrap().parse().unwrap()
+    };
+    let texts: Vec<&str> = picture.lines().filter(|line| line.starts_with("<text class=\"what\"")).collect();
+    let marked = picture.lines().filter(|line| line.starts_with("<rect class=\"step\""));
+    let marked: Vec<_> =
+        marked.map(|mark| texts.iter().position(|text| y_of(text) > y_of(mark)).unwrap()).collect();
+    // T1's read of 7 precedes T2's append, and T2's read precedes T1's append.
+    assert_eq!(marked, [2, 4, 3, 0], "{picture}");
 }
 
 #[test]
@@ -92,7 +79,7 @@ fn wrapped_lines_do_not_overlap() {
         assert!(y >= last + 16.0, "{picture}");
         last = y;
         let words = words.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&");
-        assert!(words.chars().count() <= 42, "{words}");
+        assert!(words.chars().count() <= 46, "{words}");
     }
 }
 

@@ -24,6 +24,7 @@ fn diagram() -> Diagram {
             Mark { line: 0, at_ns: 3 * ms, label: "leads term 1".to_owned() },
         ],
         spans: vec![Span { line: 2, from_ns: 0, to_ns: Some(100 * ms), label: "cut <off>".to_owned() }],
+        origin_ns: 0,
     }
 }
 

@@ -4,14 +4,14 @@ use labrys_checker::verdict::{
     Candidate, Configuration, CutShort, Evidence, ExplanationPart, NonLinearizable, Step, Surviving,
     Validity, Verdict,
 };
-use labrys_history::{Event, EventKind, History, Process, Value};
+use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use labrys_reports::report::{self, Rendered};
-use labrys_reports::{Inputs, RunDescription};
+use labrys_reports::{Inputs, NodeLog, RunDescription};
 use labrys_sanitize::text::clean;
 
 use crate::support::{check, key, large_run, run};
 
-const HOSTILE: &str = "</script><script>alert(\"1\")</script><!-- ' & \u{2028} ü \u{1f480} \u{0} ]]>";
+pub const HOSTILE: &str = "</script><script>alert(\"1\")</script><!-- ' & \u{2028} ü \u{1f480} \u{0} ]]>";
 
 fn render(history: &History, verdict: &Verdict) -> Rendered {
     let description = RunDescription::default();
@@ -118,7 +118,7 @@ fn a_history_of_nothing_but_faults_has_a_report() {
         Event::new(index, index * 1_000_000_000, Process::nemesis(), EventKind::Info, "kill", value)
     });
     let rendered = render(&History::from_validated(events.collect()), &nothing_checked());
-    assert!(section(&rendered.index_html, "exercised").contains("✗ no"));
+    assert!(section(&rendered.index_html, "faults").contains("✗ no"));
     assert!(rendered.timeline_svg.contains("kill n1 (no effect)"));
 }
 
@@ -138,9 +138,8 @@ pub fn hostile_run() -> (History, Verdict, RunDescription) {
     let text = || Value::from(HOSTILE);
     let mut invoke = Event::new(0, 1_000, Process::Client(0), EventKind::Invoke, HOSTILE, text());
     invoke.key = Some(text());
-    let mut end = Event::new(1, 9_000, Process::Client(0), EventKind::Fail, HOSTILE, text());
-    end.key = Some(text());
-    end = end.with_error(Some(text()));
+    let end = Draft::new(Process::Client(0), EventKind::Fail, HOSTILE, text()).with_key(Some(text()));
+    let end = end.with_node(Some(HOSTILE.into())).at(1, 9_000).with_error(Some(text()));
     let fault =
         Value::map(vec![("what".into(), text()), ("evidence".into(), text()), ("error".into(), text())]);
     let leader = Value::map(vec![("node".into(), text()), ("term".into(), 1.into())]);
@@ -180,6 +179,15 @@ pub fn hostile_run() -> (History, Verdict, RunDescription) {
     check.statistics = [(words.clone(), HOSTILE.into())].into();
     let description = RunDescription {
         name: words.clone(),
+        system: words.clone(),
+        workload: words.clone(),
+        defects: vec![words.clone()],
+        nodes: vec![words.clone()],
+        logs: vec![NodeLog {
+            node: words.clone(),
+            path: words.clone(),
+            text: format!("1970-01-01T00:00:00Z {words}"),
+        }],
         started: words.clone(),
         command: words.clone(),
         configuration: vec![(words.clone(), words.clone())],

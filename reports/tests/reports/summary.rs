@@ -54,7 +54,12 @@ fn faults_just_before_the_violation_are_named() {
     let text = text(&inputs, None, Colour::Never);
     assert!(text.contains(sentence), "{text}");
     let page = labrys_reports::report::render(&inputs).expect("a report").index_html;
-    assert!(page.contains(sentence));
+    let (_, active) = page.split_once("Faults during these operations").expect("a table of faults");
+    let (active, _) = active.split_once("</table>").expect("its end");
+    assert!(
+        active.contains("pause n1") && active.contains("kill n1") && !active.contains("partition"),
+        "{active}"
+    );
     let suite = Suite::of(&inputs, Path::new("history.jsonl"), None);
     assert!(suite.cases[0].evidence.ends_with(sentence), "{suite:?}");
 }
@@ -196,7 +201,7 @@ G2-item violates repeatable-read
 ";
     assert!(text.contains(explanation), "{text}");
     let page = labrys_reports::report::render(&inputs).expect("a report").index_html;
-    assert!(page.contains("so T2 comes before T1") && page.contains("This is a contradiction."));
+    assert!(page.contains("G2-item (write skew)") && page.contains("rw: T2 did not see T1's append"));
 
     let level = Level::named("snapshot-isolation").expect("a level");
     let config = CheckConfig::default().with(Isolation { level, ..Isolation::of(DataModel::ListAppend) });

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use labrys_checker::CheckConfig;
 use labrys_checker::verdict::{CheckVerdict, Evidence, PartitionVerdict, Validity, Verdict};
-use labrys_history::{Event, History, Process, ReadOptions, read_bytes};
+use labrys_history::{Draft, Event, History, Process, ReadOptions, read_bytes};
 use labrys_reports::report::{Rendered, render};
-use labrys_reports::{Inputs, RunDescription};
+use labrys_reports::{Inputs, NodeLog, RunDescription};
+use serde_json::json;
 
 /// A run, ready to be reported.
 pub struct Run {
@@ -98,4 +100,53 @@ pub fn key(key: impl Into<serde_json::Value>, reason: &str, evidence: Vec<Eviden
         linearization: None,
         statistics: BTreeMap::new(),
     }
+}
+
+/// A run of ten seconds in which n1 is cut off, still leads, and serves a stale read after five seconds. n1 logs `tick N` every 100 ms.
+pub fn split_brain() -> Run {
+    let observed =
+        |ms, f, value| (ms, json!({ "process": "observer", "type": "info", "f": f, "value": value }));
+    let client = |ms, process: u64, kind, f, value: u64, node| {
+        let value = if (kind, f) == ("invoke", "read") { json!(null) } else { json!(value) };
+        (ms, json!({ "process": process, "type": kind, "f": f, "value": value, "node": node }))
+    };
+    let cut = [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]];
+    let partition = json!({ "fault": 1, "action": "apply", "what": "partition n1 | n2 n3", "cut": cut });
+    let events = [
+        observed(0_u64, "run-started", json!({ "unix-us": 1_795_232_040_000_000_u64, "version": "1.2.3" })),
+        observed(1, "role", json!({ "node": "n1", "leads": true, "term": 1 })),
+        client(3_000, 0, "invoke", "write", 1, "n1"),
+        client(3_010, 0, "ok", "write", 1, "n1"),
+        (3_500, json!({ "process": "nemesis", "type": "info", "f": "partition", "value": partition })),
+        observed(4_000, "role", json!({ "node": "n2", "leads": true, "term": 2 })),
+        client(4_500, 1, "invoke", "write", 2, "n2"),
+        client(4_510, 1, "ok", "write", 2, "n2"),
+        client(4_950, 0, "invoke", "read", 1, "n1"),
+        client(4_960, 0, "ok", "read", 1, "n1"),
+        observed(10_000, "run-ended", json!(null)),
+    ];
+    let event = |(index, (ms, fields)): (u64, (u64, serde_json::Value))| {
+        let process = match fields["process"].as_u64() {
+            Some(number) => Process::Client(number),
+            None if fields["process"] == "nemesis" => Process::nemesis(),
+            None => Process::observer(),
+        };
+        let kind = serde_json::from_value(fields["type"].clone()).unwrap();
+        let value = serde_json::from_value(fields["value"].clone()).unwrap();
+        let draft = Draft::new(process, kind, fields["f"].as_str().unwrap(), value);
+        draft.with_node(fields["node"].as_str().map(Into::into)).at(index, ms * 1_000_000)
+    };
+    let history = History::from_validated((0..).zip(events).map(event).collect());
+    let verdict =
+        labrys_checker::check(&history, &CheckConfig::linearizable("register", None).unwrap()).unwrap();
+    let text = (0..100)
+        .map(|tick| format!("2026-11-21T03:34:0{}.{}Z tick {tick}\n", tick / 10, tick % 10))
+        .collect();
+    let description = RunDescription {
+        system: "db".to_owned(),
+        nodes: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
+        logs: vec![NodeLog { node: "n1".to_owned(), path: "../nodes/n1/db.log".to_owned(), text }],
+        ..RunDescription::default()
+    };
+    Run { history, verdict, description }
 }

@@ -115,7 +115,14 @@ impl ClientFactory for Sessions {
         })?;
         let transactions = TransactionMode::for_client(process, &self.consistency);
         let (nodes, retried_writes) = (self.addresses.clone(), Arc::clone(&self.retried_writes));
-        Ok(Box::new(LabrysStoreClient { session, transactions, nodes, node, retried_writes, is_watching: false }))
+        Ok(Box::new(LabrysStoreClient {
+            session,
+            transactions,
+            nodes,
+            node,
+            retried_writes,
+            is_watching: false,
+        }))
     }
 
     fn retried_writes(&self) -> Option<u64> {

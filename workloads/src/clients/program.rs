@@ -165,7 +165,12 @@ impl ClientFactory for Programs {
             let detail = format!("`{}`: {error}", command.join(" "));
             OpenError { process, address: address.clone(), detail }
         })?;
-        Ok(Box::new(ProgramClient { process, running: Some(running), idle: self.pools[node].0.clone(), last_node: None }))
+        Ok(Box::new(ProgramClient {
+            process,
+            running: Some(running),
+            idle: self.pools[node].0.clone(),
+            last_node: None,
+        }))
     }
 }
 

@@ -4,8 +4,16 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
+use labrys_browser::Browser;
 use labrys_campaign::files::write_file;
 use labrys_simulator::scenario::{SCENARIOS, Scenario};
+
+/// The runs in the screenshots.
+const STALE_READ: &str =
+    "--swarm false --checks black-box --defect local-leader-read --nemesis partition --seed 1";
+const WRITE_SKEW: &str =
+    "--swarm false --workload list-append --defect txn-commit-skips-read-check --time-limit 5s --seed 1";
+const SERIES: &str = "--name nightly --defect follower-read --time-limit 5s --test-count 12 --keep-going";
 
 #[derive(clap::Subcommand)]
 pub enum Target {
@@ -13,6 +21,8 @@ pub enum Target {
     Bugs,
     /// Draw each scenario with its first defect into docs/images/scenarios/
     Scenarios,
+    /// Simulate a few runs, and take the screenshots of their reports in docs/images/. Needs Chromium
+    Reports,
 }
 
 pub fn run(target: &Target) -> anyhow::Result<()> {
@@ -28,7 +38,32 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
             labrys(&["scenario", "run", name, "--svg", &file].into_iter().chain(defect).collect::<Vec<_>>())
                 .map(drop)
         }),
+        Target::Reports => screenshots(),
     }
+}
+
+fn screenshots() -> anyhow::Result<()> {
+    let temporary = tempfile::tempdir()?;
+    let images = Path::new("docs/images").canonicalize()?;
+    // Reports show paths relative to the working directory.
+    std::env::set_current_dir(temporary.path())?;
+    let mut browser = Browser::start(1200, 1000);
+    let mut take = |options: &str, page: &str, pictures: &[(&str, &str, &str)]| {
+        labrys(&["sim"].into_iter().chain(options.split(' ')).collect::<Vec<_>>())?;
+        browser.open_file(&Path::new("labrys-runs").join(page), "");
+        browser.evaluate("$('nav')?.remove()");
+        pictures.iter().try_for_each(|(name, first, last)| {
+            write_file(&images.join(name), browser.screenshot(first, last))
+        })
+    };
+    let report = "latest/report/index.html";
+    take(
+        STALE_READ,
+        report,
+        &[("violation.png", "header", ".violation"), ("timeline.png", "#timeline", "#log-viewer")],
+    )?;
+    take(WRITE_SKEW, report, &[("cycle.png", ".violation", ".evidence")])?;
+    take(SERIES, "index.html", &[("index.png", "header", ".runs tr:nth-child(8)")])
 }
 
 /// Runs `labrys` and returns its standard output. A violation is not an error.

@@ -227,7 +227,10 @@ impl Cluster {
             // A clock offset may recur, and a node may become the leader again.
             matches!(
                 observation,
-                Observation::Exit { .. } | Observation::Clock { .. } | Observation::Primary { .. } | Observation::Role { .. }
+                Observation::Exit { .. }
+                    | Observation::Clock { .. }
+                    | Observation::Primary { .. }
+                    | Observation::Role { .. }
             ) || reported.insert(observation.clone())
         };
         observations.into_iter().filter(is_new).collect()

@@ -46,6 +46,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Returns the version of the system that is installed on this machine, if its description can tell.
+    pub fn installed_version(&self) -> Option<String> {
+        super::program::version(&self.system)
+    }
+
     /// Creates a cluster on `hosts`, each given with its node's directory. Starts nothing.
     pub fn new(
         system: &System,

@@ -1,0 +1,253 @@
+//! Describes runs for their reports, and finds the runs in a directory for its index.
+//!
+//! Each report has a small `summary.json`, so that the index need not read verdicts. Runs that leave no directory, such as those of a
+//! simulated series, are listed in `OUT/NAME/runs.json`, which the next series of that name replaces.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, ensure};
+use labrys_checker::verdict::Verdict;
+use labrys_harness::config::{NETNS, SIMULATOR, TestConfig, TestOptions};
+use labrys_harness::run_directory::RunDirectory;
+use labrys_reports::runs::{Links, RunSummary};
+use labrys_reports::{Inputs, NodeLog, RunDescription, report};
+use labrys_seed::Seed;
+use serde::de::DeserializeOwned;
+use walkdir::WalkDir;
+
+use crate::files::{from_here, write_file};
+use crate::{RunResult, configure};
+
+const SUMMARY: &str = "report/summary.json";
+const LIST: &str = "runs.json";
+/// Runs are at most this deep in a directory: `SHARD/NAME/RUN`.
+const MAX_DEPTH: usize = 3;
+/// A report reads at most the last so many bytes of a log.
+const LOG_BYTES: u64 = 32 << 20;
+/// A run without a verdict is in progress if it has written to its directory within this time.
+const IDLE_LIMIT: Duration = Duration::from_secs(60);
+
+/// Returns the description of a recorded run, without its logs.
+pub fn describe(config: &TestConfig, directory: &RunDirectory) -> RunDescription {
+    let table: toml::Table = config.to_toml().parse().unwrap_or_default();
+    let plain = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let messages = ("Messages before the violation".to_owned(), "../messages.svg".to_owned());
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned();
+    RunDescription {
+        files: directory.messages().exists().then_some(messages).into_iter().collect(),
+        history: from_here(directory.history()),
+        started: directory.started(),
+        command: repeat_command(&directory.config()),
+        configuration: table.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
+        versions: vec![
+            ("labrys".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
+            ("kernel".to_owned(), kernel),
+        ],
+        ..describe_config(config)
+    }
+}
+
+fn describe_config(config: &TestConfig) -> RunDescription {
+    let testbed = match config.testbed.as_str() {
+        SIMULATOR => "simulated".to_owned(),
+        NETNS => "real".to_owned(),
+        other => format!("real ({other})"),
+    };
+    let faults = match config.faults.0.is_empty() {
+        true => config.nemesis.iter().filter(|kind| *kind != "none").cloned().collect(),
+        false => vec!["a given schedule".to_owned()],
+    };
+    RunDescription {
+        name: config.name.clone(),
+        system: config.system.clone(),
+        defects: config.defect.clone(),
+        workload: config.workload.clone(),
+        nodes: config.node_names(),
+        seed: Some(config.seed.0),
+        concurrency: Some(config.threads() as u64),
+        testbed,
+        faults,
+        ..RunDescription::default()
+    }
+}
+
+/// A relative path also works among the artifacts of a CI job.
+fn repeat_command(file: &Path) -> String {
+    format!("labrys test {}", shlex::try_quote(&from_here(file)).unwrap_or_default())
+}
+
+/// Writes the report of a run, with the nodes' logs, and returns the path of its page.
+pub fn write_report(
+    config: &TestConfig,
+    directory: &RunDirectory,
+    inputs: &Inputs<'_>,
+) -> anyhow::Result<PathBuf> {
+    let run = RunDescription { logs: node_logs(directory), ..inputs.run.clone() };
+    let page =
+        report::write(&directory.report(), &Inputs { run: &run, ..*inputs }).context("writing the report")?;
+    let duration_ms = inputs.history.events().last().map(|event| event.time_ns / 1_000_000);
+    let summary = RunSummary { duration_ms, ..with_verdict(RunSummary::of(run), config, inputs.verdict) };
+    write_file(&directory.path().join(SUMMARY), serde_json::to_vec(&summary)?)?;
+    Ok(page)
+}
+
+/// Reads `nodes/*/*.log`. Nodes control these directories, so links and special files are skipped.
+fn node_logs(directory: &RunDirectory) -> Vec<NodeLog> {
+    let files = WalkDir::new(directory.nodes())
+        .follow_root_links(false)
+        .min_depth(2)
+        .max_depth(2)
+        .sort_by_file_name();
+    let read = |entry: walkdir::DirEntry| {
+        entry.path().extension().filter(|extension| *extension == "log" && entry.file_type().is_file())?;
+        let (mut file, mut bytes) = (fs::File::open(entry.path()).ok()?, Vec::new());
+        file.seek(SeekFrom::Start(entry.metadata().ok()?.len().saturating_sub(LOG_BYTES))).ok()?;
+        file.take(LOG_BYTES).read_to_end(&mut bytes).ok().filter(|length| *length > 0)?;
+        Some(NodeLog {
+            node: entry.path().parent()?.file_name()?.to_string_lossy().into_owned(),
+            path: format!("../{}", entry.path().strip_prefix(directory.path()).ok()?.display()),
+            text: String::from_utf8_lossy(&bytes).into_owned(),
+        })
+    };
+    files.into_iter().flatten().filter_map(read).collect()
+}
+
+fn with_verdict(summary: RunSummary, config: &TestConfig, verdict: &Verdict) -> RunSummary {
+    with_result(summary, &RunResult::of_verdict(config, verdict))
+}
+
+fn with_result(summary: RunSummary, result: &RunResult) -> RunSummary {
+    let signatures: Vec<String> = result.violates.iter().map(|violation| violation.name.clone()).collect();
+    // The results of workers have no name for the anomaly.
+    let anomaly =
+        [Some(&result.anomaly), signatures.first()].into_iter().flatten().find(|name| !name.is_empty());
+    RunSummary {
+        validity: result.validity,
+        anomaly: anomaly.cloned().unwrap_or_default(),
+        reason: result.error.clone().unwrap_or_else(|| result.reason.clone()),
+        signatures,
+        ..summary
+    }
+}
+
+/// Lists those of `runs` that have no directory on this machine in `directory/runs.json`. `campaign` is the file with their `options`.
+pub fn write_list(
+    directory: &Path,
+    options: &TestOptions,
+    campaign: Option<&Path>,
+    runs: &[RunResult],
+) -> anyhow::Result<()> {
+    let summary = |result: &RunResult| {
+        let config = configure(options, Seed(result.seed)).ok().map(|(config, _)| config);
+        let length = Some(result.simulation.simulated).filter(|length| !length.is_zero());
+        let length =
+            length.or(config.as_ref().map(|config| config.time_limit).filter(|_| result.error.is_none()));
+        let summary = RunSummary {
+            seed: Some(result.seed),
+            duration_ms: length.map(|length| length.as_millis() as u64),
+            command: campaign
+                .map(|file| format!("{} --seed {}", repeat_command(file), result.seed))
+                .unwrap_or_default(),
+            ..RunSummary::of(config.as_ref().map(describe_config).unwrap_or_default())
+        };
+        with_result(summary, result)
+    };
+    let unrecorded = runs.iter().filter(|run| !run.run_directory.as_ref().is_some_and(|path| path.is_dir()));
+    labrys_sanitize::fs::create_dir(directory).with_context(|| directory.display().to_string())?;
+    write_file(&directory.join(LIST), serde_json::to_vec(&unrecorded.map(summary).collect::<Vec<_>>())?)
+}
+
+/// Returns the runs below `root`, newest first. Follows no links.
+pub fn find(root: &Path) -> Vec<RunSummary> {
+    let mut runs: Vec<RunSummary> = Vec::new();
+    let mut entries =
+        WalkDir::new(root).max_depth(MAX_DEPTH).sort_by(|a, b| a.file_name().cmp(b.file_name())).into_iter();
+    while let Some(entry) = entries.next() {
+        let Some(entry) = entry.ok().filter(|entry| entry.file_type().is_dir() || entry.depth() == 0) else {
+            continue;
+        };
+        match recorded(entry.path()).filter(|_| entry.depth() > 0) {
+            Some(run) => {
+                let path = entry.path().strip_prefix(root).unwrap_or(entry.path()).display().to_string();
+                runs.push(RunSummary { path, ..run });
+                entries.skip_current_dir();
+            }
+            None => runs.extend(read_json::<Vec<RunSummary>>(&entry.path().join(LIST)).unwrap_or_default()),
+        }
+    }
+    runs.sort_by(|a, b| b.started.cmp(&a.started));
+    // A listed run gets a directory when it is repeated. A repeated simulation is the same run.
+    let mut simulated = BTreeSet::new();
+    runs.retain(|run| run.testbed != "simulated" || simulated.insert(identity(run)) || !run.path.is_empty());
+    runs
+}
+
+fn identity(run: &RunSummary) -> (Option<u64>, String) {
+    (run.seed, format!("{} {} {:?} {:?} {:?}", run.name, run.workload, run.defects, run.faults, run.validity))
+}
+
+fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
+    fs::symlink_metadata(file).ok().filter(fs::Metadata::is_file)?;
+    serde_json::from_slice(&fs::read(file).ok()?).ok()
+}
+
+/// Returns the summary of the run in `path`, or `None` if that is no run directory.
+fn recorded(path: &Path) -> Option<RunSummary> {
+    if let Some(summary) = read_json(&path.join(SUMMARY)) {
+        return Some(RunSummary { has_report: true, ..summary });
+    }
+    fs::symlink_metadata(path.join("test.toml")).ok().filter(fs::Metadata::is_file)?;
+    let directory = RunDirectory::open(path).ok()?;
+    let summary = match directory.read_config() {
+        Err(_) => RunSummary { reason: "test.toml cannot be read".to_owned(), ..RunSummary::default() },
+        Ok(config) => {
+            let summary = RunSummary::of(describe(&config, &directory));
+            match read_json(&directory.verdict()) {
+                Some(verdict) => with_verdict(summary, &config, &verdict),
+                None => summary,
+            }
+        }
+    };
+    let is_running = summary.validity.is_none() && is_running(&directory);
+    Some(RunSummary { has_report: directory.report().join("index.html").is_file(), is_running, ..summary })
+}
+
+/// Returns whether a run has written to its directory recently.
+pub(crate) fn is_running(directory: &RunDirectory) -> bool {
+    let age = |file: &PathBuf| {
+        Some(SystemTime::now().duration_since(fs::metadata(file).ok()?.modified().ok()?).unwrap_or_default())
+    };
+    [directory.config(), directory.history(), directory.log()]
+        .iter()
+        .filter_map(age)
+        .any(|age| age < IDLE_LIMIT)
+}
+
+/// Writes `root/index.html` for `runs`, and returns its path.
+///
+/// # Errors
+/// The file cannot be written, or it exists and is not a page of Labrys.
+pub fn write_index(root: &Path, runs: &[RunSummary]) -> anyhow::Result<PathBuf> {
+    let file = root.join("index.html");
+    let mut start = Vec::new();
+    let exists = file.is_file()
+        && fs::File::open(&file).and_then(|old| old.take(1_000).read_to_end(&mut start)).is_ok();
+    let is_ours = String::from_utf8_lossy(&start).contains(r#"name="generator" content="Labrys"#);
+    ensure!(
+        !exists || is_ours,
+        "{} was not written by Labrys, so the index does not replace it",
+        file.display()
+    );
+    write_file(&file, labrys_reports::runs::index(&title(root), runs, Links::Files))?;
+    Ok(file)
+}
+
+/// Returns the name of a directory of runs.
+pub(crate) fn title(root: &Path) -> String {
+    let root = fs::canonicalize(root).unwrap_or_else(|_| root.to_owned());
+    root.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}

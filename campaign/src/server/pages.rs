@@ -1,0 +1,118 @@
+//! The responses that the server generates from run directories.
+
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use axum::http::header;
+use axum::response::{IntoResponse, Redirect, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use labrys_checker::Budget;
+use labrys_checker::verdict::Verdict;
+use labrys_harness::memory::memory_budget_bytes;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_harness::verdict::check_run;
+use labrys_history::{History, ReadOptions, read_history};
+use labrys_reports::runs::{self as render, Links};
+use labrys_reports::{Inputs, RunDescription};
+use walkdir::WalkDir;
+
+use super::Root;
+use super::response::{self, Refusal};
+use crate::runs;
+
+/// Time limit for checking the history of an unfinished run.
+const CHECK_TIME_LIMIT: Duration = Duration::from_secs(2);
+
+pub(super) fn index(root: &Root) -> Response {
+    response::page(render::index(&runs::title(&root.0), &runs::find(&root.0), Links::Server))
+}
+
+pub(super) fn live(root: &Root, path: &str) -> Result<Response, Refusal> {
+    let directory = open(root, path)?;
+    if directory.report().join("index.html").is_file() {
+        return Ok(Redirect::to(&format!("/{path}/report/index.html")).into_response());
+    }
+    let page = render::live(&Loaded::read(&directory)?.inputs(), runs::is_running(&directory));
+    Ok(response::page(page.map_err(anyhow::Error::from)?))
+}
+
+pub(super) fn comparison(root: &Root, paths: [&str; 2]) -> Result<Response, Refusal> {
+    let [a, b] = paths.map(|path| {
+        let directory = open(root, path)?;
+        let name = directory.path().strip_prefix(&root.0).unwrap_or(directory.path()).display().to_string();
+        Ok::<_, Refusal>((name, Loaded::read(&directory)?))
+    });
+    let (a, b) = (a?, b?);
+    Ok(response::page(render::comparison([(&a.0, a.1.inputs()), (&b.0, b.1.inputs())])))
+}
+
+pub(super) fn archive(root: &Root, path: &str) -> Result<Response, Refusal> {
+    let directory = open(root, path)?;
+    let name = runs::title(directory.path()).replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
+    let disposition = [(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar.gz\""))];
+    let body = response::stream("application/gzip", move |out| write_archive(directory.path(), &name, out));
+    Ok((disposition, body).into_response())
+}
+
+/// Writes the regular files below `directory` as a compressed archive, in a folder called `name`.
+fn write_archive(directory: &Path, name: &str, out: &mut dyn Write) -> io::Result<()> {
+    let mut archive = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
+    let entries = WalkDir::new(directory).sort_by_file_name().into_iter().flatten();
+    for entry in entries.filter(|entry| entry.file_type().is_file()) {
+        let file = match std::fs::File::open(entry.path()) {
+            // A run in progress deletes files.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            file => file?,
+        };
+        let (mut header, metadata) = (tar::Header::new_gnu(), file.metadata()?);
+        header.set_metadata(&metadata);
+        // The entry must have the size in its header even if the file changes.
+        let contents = file.chain(io::repeat(0)).take(metadata.len());
+        let relative = entry.path().strip_prefix(directory).unwrap_or(entry.path());
+        archive.append_data(&mut header, Path::new(name).join(relative), contents)?;
+    }
+    archive.into_inner()?.finish().map(drop)
+}
+
+/// Opens a run directory, and refuses it unless the files that pages read are regular files below the root.
+fn open(root: &Root, path: &str) -> Result<RunDirectory, Refusal> {
+    let directory = RunDirectory::open(&root.resolve(path)?).map_err(|_| Refusal::not_found())?;
+    for file in
+        [directory.config(), directory.history(), directory.verdict()].iter().filter(|file| file.exists())
+    {
+        root.confine(file)?.is_file().then_some(()).ok_or_else(Refusal::not_found)?;
+    }
+    Ok(directory)
+}
+
+/// A run as far as it has been recorded.
+struct Loaded {
+    description: RunDescription,
+    history: History,
+    verdict: Verdict,
+}
+
+impl Loaded {
+    fn read(directory: &RunDirectory) -> anyhow::Result<Loaded> {
+        let config = directory.read_config()?;
+        let has_events = std::fs::metadata(directory.history()).is_ok_and(|file| file.len() > 0);
+        let history = match has_events {
+            true => read_history(directory.history(), ReadOptions::default())?.history,
+            false => History::default(),
+        };
+        let started = Instant::now();
+        let clock = || started.elapsed();
+        let budget = Budget::unlimited().with_time_limit(&clock, CHECK_TIME_LIMIT);
+        let verdict = match directory.verdict().exists() {
+            true => directory.read_verdict()?,
+            false => check_run(&config, &history, budget.with_memory_limit_bytes(memory_budget_bytes() / 4))?,
+        };
+        Ok(Loaded { description: runs::describe(&config, directory), history, verdict })
+    }
+
+    fn inputs(&self) -> Inputs<'_> {
+        Inputs { history: &self.history, verdict: &self.verdict, run: &self.description }
+    }
+}

@@ -1,0 +1,105 @@
+// The table of runs: sorting, filtering and the choice of two runs to compare. The URL fragment holds the state.
+"use strict";
+
+(() => {
+  const { element, count } = Labrys;
+  const { runs, served } = JSON.parse(document.getElementById("runs-data").textContent);
+  const COLUMNS = ["verdict", "anomaly", "name", "system", "workload", "faults", "duration", "seed", "started"];
+  const VERDICTS = ["running", "invalid", "unknown", "no verdict", "valid"];
+  // Number of rows that are added to the document at a time.
+  const PAGE = 200;
+
+  const state = { search: "", verdict: "", group: "", sort: "", order: "" };
+  let shown = PAGE;
+  let chosen = [];
+  for (const run of runs) run.text = [run.verdict, run.reason, run.testbed, run.path, ...COLUMNS.map((name) => run[name] ?? "")].join(" ").toLowerCase();
+
+  const search = element("input", { type: "search", placeholder: "Filter, e.g. etcd partition", "aria-label": "Filter", size: "28", oninput: () => change({ search: search.value }) });
+  const options = VERDICTS.map((name) => element("option", {}, name));
+  const verdict = element("select", { "aria-label": "Verdict", onchange: () => change({ verdict: verdict.value }) }, element("option", { value: "" }, "all verdicts"), ...options);
+  const ungroup = element("button", { type: "button", onclick: () => change({ group: "" }) }, "One group of failures ✕");
+  const compare = element("a", { id: "compare", hidden: !served });
+  const summary = element("span", { id: "matches", class: "soft", "aria-live": "polite" });
+  const headings = COLUMNS.map((name) => element("th", { scope: "col" }, element("button", { type: "button", onclick: () => sortBy(name) }, name)));
+  const body = element("tbody");
+  const more = element("button", { type: "button", onclick: () => render(shown + 5 * PAGE) }, "Show more");
+
+  function sortBy(name) {
+    change({ sort: name, order: state.sort === name && state.order === "" ? "descending" : "" });
+  }
+
+  function change(values) {
+    Labrys.setParameters(Object.assign(state, values));
+    render(PAGE);
+  }
+
+  function follow() {
+    const given = Labrys.parameters();
+    for (const name of Object.keys(state)) state[name] = given.get(name) || "";
+    [search.value, verdict.value] = [state.search, state.verdict];
+    render(PAGE);
+  }
+
+  function sortKey(run, column) {
+    if (column === "verdict") return VERDICTS.indexOf(run.verdict);
+    return column === "seed" ? run.seed.padStart(20) : (run[column] ?? -1);
+  }
+
+  function matching() {
+    const words = state.search.toLowerCase().split(/\s+/);
+    const passes = (run) => (!state.verdict || run.verdict === state.verdict) && (!state.group || String(run.group) === state.group) && words.every((word) => run.text.includes(word));
+    const [column, sign] = [COLUMNS.includes(state.sort) ? state.sort : "verdict", state.order ? -1 : 1];
+    const keyed = runs.filter(passes).map((run) => [sortKey(run, column), run]);
+    return keyed.sort(([a], [b]) => sign * (a < b ? -1 : a > b ? 1 : 0)).map(([, run]) => run);
+  }
+
+  function render(limit) {
+    shown = limit;
+    const found = matching();
+    body.replaceChildren(...found.slice(0, shown).map(row));
+    summary.textContent = `${count(found.length)} of ${count(runs.length)} runs`;
+    more.hidden = found.length <= shown;
+    ungroup.hidden = state.group === "";
+    headings.forEach((heading, number) => heading.setAttribute("aria-sort", COLUMNS[number] !== (state.sort || "verdict") ? "none" : state.order ? "descending" : "ascending"));
+    compare.textContent = chosen.length === 2 ? "Compare the two runs" : "Select two runs to compare them";
+    if (chosen.length === 2) compare.href = `-/compare/${chosen[0].path}/-/${chosen[1].path}`;
+    else compare.removeAttribute("href");
+  }
+
+  function row(run) {
+    const badge = element("span", { class: `badge ${["valid", "invalid"].includes(run.verdict) ? run.verdict : "unknown"}` }, run.verdict);
+    const seed = run.link ? element("a", { href: run.link }, run.seed || "report") : run.seed;
+    const duration = run.duration === null ? "" : `${(run.duration / 1000).toFixed(1)} s`;
+    const system = [run.system, " ", element("span", { class: "soft" }, run.testbed)];
+    const cells = [[run.link ? element("a", { href: run.link }, badge) : badge], [finding(run)], [run.name], system, [run.workload], [run.faults], [duration], [seed], [run.started]];
+    if (served) cells.push(run.path ? actions(run) : []);
+    return element("tr", {}, ...cells.map((children, number) => element("td", { class: COLUMNS[number] || "actions" }, ...children)));
+  }
+
+  // A run without a report shows the command that writes one.
+  function finding(run) {
+    if (!run.reason) return "";
+    const command = run.command ? element("p", {}, element("code", {}, run.command)) : "";
+    return element("details", {}, element("summary", {}, run.anomaly || "reason"), element("p", {}, run.reason), command);
+  }
+
+  function actions(run) {
+    const onchange = (event) => {
+      const position = [...body.querySelectorAll("input")].indexOf(event.target);
+      chosen = event.target.checked ? [...chosen, run].slice(-2) : chosen.filter((other) => other !== run);
+      render(shown);
+      body.querySelectorAll("input")[position].focus();
+    };
+    const box = element("input", { type: "checkbox", checked: chosen.includes(run), onchange });
+    return [element("label", {}, box, " compare"), " ", element("a", { href: `-/archive/${run.path}` }, "download")];
+  }
+
+  const head = element("thead", {}, element("tr", {}, ...headings, ...(served ? [element("td")] : [])));
+  const table = element("div", { class: "scroll" }, element("table", { class: "runs" }, head, body));
+  document.getElementById("table").replaceChildren(element("div", { class: "toolbar" }, search, verdict, ungroup, summary, compare), table, more);
+  window.addEventListener("hashchange", () => {
+    follow();
+    document.getElementById("runs").scrollIntoView();
+  });
+  follow();
+})();

@@ -1,0 +1,34 @@
+// Refreshes the page of a run in progress, and moves on to its report when that exists. `data-updates` of the body counts the refreshes.
+"use strict";
+
+(() => {
+  const INTERVAL_MS = 1000;
+  // Each refresh checks the whole history. Waiting this many times as long leaves most of the CPU to the run.
+  const IDLE_FACTOR = 4;
+
+  async function refresh() {
+    const started = performance.now();
+    const connection = document.getElementById("connection");
+    try {
+      const response = await fetch(location.pathname, { redirect: "manual" });
+      if (response.type === "opaqueredirect") return location.reload();
+      if (!response.ok) throw new Error(await response.text());
+      replace(new DOMParser().parseFromString(await response.text(), "text/html"));
+      connection.textContent = "";
+    } catch (error) {
+      connection.textContent = `Not updating: ${error.message}`;
+    }
+    setTimeout(refresh, Math.max(INTERVAL_MS, IDLE_FACTOR * (performance.now() - started)));
+  }
+
+  function replace(page) {
+    const [old, main] = [document.querySelector("main"), page.querySelector("main")];
+    const open = [...old.querySelectorAll("details")].map((details) => details.open);
+    main.querySelectorAll("details").forEach((details, number) => (details.open = open[number] ?? details.open));
+    old.replaceWith(main);
+    document.title = page.title;
+    Labrys.status.updates = String(Number(Labrys.status.updates || 0) + 1);
+  }
+
+  setTimeout(refresh, INTERVAL_MS);
+})();

@@ -1,0 +1,90 @@
+// The log viewer. It shows the merged lines in the timeline's window, or all lines that match a search.
+"use strict";
+
+(() => {
+  const { element, count } = Labrys;
+  // Maximum number of lines in the document.
+  const LIMIT = 300;
+  // Number of lines before and after the window. A window of a few milliseconds would otherwise be empty.
+  const CONTEXT = 8;
+
+  class LogViewer {
+    // `onPick` is called with the time of a line that the reader clicks.
+    constructor(lines, host, onPick) {
+      this.lines = lines.map(([time, source, text]) => ({ time, source, text, lower: `${source} ${text}`.toLowerCase() }));
+      this.onPick = onPick;
+      this.hidden = new Set();
+      this.window = { from: 0, to: 0, violation: null };
+      this.query = element("input", { type: "search", placeholder: "Search all logs", "aria-label": "Search all logs", oninput: () => this.filter() });
+      this.summary = element("span", { class: "soft" });
+      this.body = element("tbody");
+      this.box = element("div", { class: "lines", tabindex: "0", role: "group", "aria-label": "Log lines" }, element("table", { class: "log" }, this.body));
+      host.replaceChildren(element("div", { class: "toolbar" }, this.query, this.sources(), this.summary), this.box);
+      this.matching = this.lines;
+    }
+
+    sources() {
+      const names = [...new Set(this.lines.map((line) => line.source))].sort((a, b) => a.length - b.length || (a < b ? -1 : 1));
+      const checkbox = (name) => {
+        const onchange = (event) => {
+          this.hidden[event.target.checked ? "delete" : "add"](name);
+          this.filter();
+        };
+        return element("label", {}, element("input", { type: "checkbox", checked: true, onchange }), ` ${name}`);
+      };
+      return element("fieldset", {}, element("legend", { class: "unseen" }, "source"), ...names.map(checkbox));
+    }
+
+    filter() {
+      const wanted = this.query.value.trim().toLowerCase();
+      this.matching = this.lines.filter((line) => !this.hidden.has(line.source) && line.lower.includes(wanted));
+      this.render();
+    }
+
+    // Shows the lines from `from` to `to`. `violation` is the time of the selected violation, or null.
+    follow(from, to, violation) {
+      const old = this.window;
+      if (old.from === from && old.to === to && old.violation === violation) return;
+      this.window = { from, to, violation };
+      this.render();
+    }
+
+    // Returns the number of matching lines before `time`.
+    before(time) {
+      const at = this.matching.findIndex((line) => line.time >= time);
+      return at < 0 ? this.matching.length : at;
+    }
+
+    render() {
+      const { from, to, violation } = this.window;
+      const isSearch = this.query.value.trim() !== "";
+      const [first, end] = [this.before(from), this.before(to + 1)];
+      const [low, high] = isSearch ? [0, this.matching.length] : [Math.max(0, first - CONTEXT), Math.min(this.matching.length, end + CONTEXT)];
+      const isMarked = violation !== null && (isSearch || (violation >= from && violation <= to));
+      const focus = isMarked ? this.before(violation + 1) : first;
+      const begin = Math.max(low, Math.min(focus - LIMIT / 2, high - LIMIT));
+      const rows = this.matching.slice(begin, Math.min(high, begin + LIMIT)).map((line) => this.row(line));
+      const cut = rows.length < high - low ? `; showing ${LIMIT}` : "";
+      this.summary.textContent = isSearch
+        ? `${count(high)} of ${count(this.lines.length)} lines match${cut}`
+        : `${count(end - first)} of ${count(this.lines.length)} lines are in the timeline's window${cut}`;
+      if (isMarked) rows.splice(focus - begin, 0, marker(violation));
+      this.body.replaceChildren(...rows);
+      const anchor = rows[focus - begin];
+      this.box.scrollTop = anchor ? anchor.offsetTop - this.box.clientHeight * (isMarked ? 0.7 : 0.2) : 0;
+    }
+
+    row(line) {
+      const isOutside = line.time < this.window.from || line.time > this.window.to;
+      const time = element("button", { type: "button", title: "Move the timeline here", onclick: () => this.onPick(line.time) }, Labrys.time(line.time));
+      const cells = [element("td", { class: "times" }, time), element("th", { scope: "row" }, line.source), element("td", {}, line.text)];
+      return element("tr", { class: isOutside ? "outside" : "inside" }, ...cells);
+    }
+  }
+
+  function marker(time) {
+    return element("tr", { class: "marker" }, element("td", { class: "times" }, Labrys.time(time)), element("td", { colspan: "2" }, "✗ violation"));
+  }
+
+  Object.assign(Labrys, { LogViewer });
+})();

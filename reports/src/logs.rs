@@ -1,0 +1,272 @@
+//! Merges the nodes' logs and the events of the nemesis and the observer on the history's clock.
+//!
+//! A line is placed by the first timestamp in it, and a line without one follows the previous line. The `run-started` event relates
+//! wall-clock time to the history. Large logs are reduced to the lines closest to the first violation and to the faults.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use jiff::fmt::strtime::BrokenDownTime;
+use labrys_history::{History, Process, Value};
+use labrys_sanitize::secrets;
+
+use crate::describe::{display_name, shortened};
+use crate::facts::Facts;
+use crate::faults::plain;
+use crate::inputs::NodeLog;
+
+/// Maximum number of lines from all files together, and from the nemesis and the observer each.
+const LINES_LIMIT: usize = 6_000;
+/// Maximum length of a line, in characters.
+const LINE_LIMIT: usize = 400;
+/// A timestamp must start within this many bytes of the start of its line.
+const TIMESTAMP_WITHIN: usize = 120;
+/// RFC 3339; PostgreSQL, MariaDB and Log4j; Go; Redis.
+const FORMATS: [&str; 4] =
+    ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y/%m/%d %H:%M:%S%.f", "%d %b %Y %H:%M:%S%.f"];
+/// Every time zone's offset is a multiple of this.
+const ZONE_NS: i128 = 15 * 60 * 1_000_000_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Line {
+    /// Negative before the start of the history.
+    pub time_ns: i64,
+    /// A node, `nemesis` or `observer`.
+    pub source: String,
+    pub text: String,
+}
+
+/// A log file, and how much of it the page contains.
+#[derive(Clone, Debug)]
+pub(crate) struct File<'a> {
+    pub log: &'a NodeLog,
+    pub lines: usize,
+    pub included: usize,
+    /// Whether lines were left out to bound the page.
+    pub is_cut: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Logs<'a> {
+    /// Sorted by time.
+    pub lines: Vec<Line>,
+    pub files: Vec<File<'a>>,
+}
+
+impl<'a> Logs<'a> {
+    pub fn of(facts: &Facts<'a>) -> Logs<'a> {
+        let anchors = Anchors::of(facts);
+        let mut logs = Logs::default();
+        for (source, events) in [(Process::NEMESIS, faults(facts)), (Process::OBSERVER, observed(facts))] {
+            let line = |(time_ns, text): (i64, String)| Line {
+                time_ns,
+                source: source.to_owned(),
+                text: shortened(&text, LINE_LIMIT),
+            };
+            logs.lines.extend(anchors.closest(events, LINES_LIMIT).into_iter().map(line));
+        }
+        let (origin_ns, files) = (origin_ns(facts.inputs.history), &facts.inputs.run.logs);
+        for log in files {
+            let timed = origin_ns.map(|origin_ns| timed(&log.text, origin_ns, facts.end_ns));
+            let (timed, limit) = (timed.unwrap_or_default(), LINES_LIMIT / files.len());
+            let is_cut = timed.len() > limit;
+            let kept = anchors.closest(timed, limit);
+            logs.files.push(File { log, lines: log.text.lines().count(), included: kept.len(), is_cut });
+            let line =
+                |(time_ns, text)| Line { time_ns, source: display_name(&log.node), text: readable(text) };
+            logs.lines.extend(kept.into_iter().map(line));
+        }
+        logs.lines.sort_by_key(|line| line.time_ns);
+        logs
+    }
+}
+
+/// Converts a time of the history to the signed time of a [`Line`].
+pub(crate) fn signed(time_ns: u64) -> i64 {
+    i64::try_from(time_ns).unwrap_or(i64::MAX)
+}
+
+fn faults(facts: &Facts<'_>) -> Vec<(i64, String)> {
+    let mut lines = Vec::new();
+    for fault in &facts.faults {
+        lines.push((signed(fault.apply_ns), format!("start: {}", fault.what)));
+        let evidence =
+            if fault.evidence.is_empty() { String::new() } else { format!(" ({})", fault.evidence) };
+        lines.extend(fault.undone_ns.map(|at_ns| (signed(at_ns), format!("end: {}{evidence}", fault.what))));
+    }
+    lines
+}
+
+fn observed(facts: &Facts<'_>) -> Vec<(i64, String)> {
+    let line = |event: &labrys_history::Event| {
+        let field = |name: &str| event.value.get(name).map(plain).unwrap_or_default();
+        let text = match &*event.f {
+            "digest" | "clock" | "run-started" => return None,
+            "role" if field("leads") == "true" => return None,
+            "role" => format!("{} no longer reports that it leads", field("node")),
+            "leader" => format!("{} is the leader of term {}", field("node"), field("term")),
+            "primary" => format!("{} is the leader", field("node")),
+            "exit" => format!("{} exited ({})", field("node"), field("status")),
+            f if event.value.is_nil() => f.to_owned(),
+            f => format!("{f}: {}", plain(event.value.get("what").unwrap_or(&event.value))),
+        };
+        Some((signed(event.time_ns), text))
+    };
+    facts.inputs.history.named(Process::OBSERVER).filter_map(line).collect()
+}
+
+/// Returns the Unix time at which the history starts. A simulated run has no `run-started` event, and starts at the epoch.
+fn origin_ns(history: &History) -> Option<i128> {
+    let Some(started) = history.named(Process::OBSERVER).find(|event| &*event.f == "run-started") else {
+        return Some(0);
+    };
+    let unix_us = started.value.get("unix-us").and_then(Value::as_int)?;
+    Some(i128::from(unix_us) * 1_000 - i128::from(started.time_ns))
+}
+
+/// Returns the non-empty lines of a log with their times on the history's clock, or nothing if no line has a timestamp.
+///
+/// Many logs use local time without naming the zone. If the first timestamp is far outside the run, the zone is assumed to be the one that
+/// moves it closest to the start.
+fn timed(text: &str, origin_ns: i128, end_ns: u64) -> Vec<(i64, &str)> {
+    let Some(first_ns) = text.lines().find_map(timestamp_ns).map(|unix_ns| unix_ns - origin_ns) else {
+        return Vec::new();
+    };
+    let is_utc = (-ZONE_NS / 2..i128::from(end_ns) + ZONE_NS / 2).contains(&first_ns);
+    let zone_ns = if is_utc { 0 } else { (first_ns + ZONE_NS / 2).div_euclid(ZONE_NS) * ZONE_NS };
+    let mut time_ns = first_ns;
+    let line = |line| {
+        time_ns = timestamp_ns(line).map_or(time_ns, |unix_ns| unix_ns - origin_ns);
+        ((time_ns - zone_ns).clamp(i64::MIN.into(), i64::MAX.into()) as i64, line)
+    };
+    text.lines().filter(|line| !line.trim().is_empty()).map(line).collect()
+}
+
+fn timestamp_ns(line: &str) -> Option<i128> {
+    timestamp(line).map(|(unix_ns, _)| unix_ns)
+}
+
+/// Returns the first timestamp in a line as Unix time, ignoring its zone, and its position in bytes.
+fn timestamp(line: &str) -> Option<(i128, Range<usize>)> {
+    let bytes = line.as_bytes();
+    let starts_number =
+        |at: &usize| bytes[*at].is_ascii_digit() && (*at == 0 || !bytes[at - 1].is_ascii_digit());
+    (0..bytes.len().min(TIMESTAMP_WITHIN)).filter(starts_number).find_map(|at| {
+        let candidate = bytes[at..].iter().take(40).map(|&byte| if byte == b',' { b'.' } else { byte });
+        let candidate: Vec<u8> = candidate.collect();
+        FORMATS.iter().find_map(|format| {
+            let (parsed, length) = BrokenDownTime::parse_prefix(format, &candidate).ok()?;
+            let time = jiff::tz::Offset::UTC.to_timestamp(parsed.to_datetime().ok()?).ok()?;
+            Some((time.as_nanosecond(), at..at + length))
+        })
+    })
+}
+
+/// Formats a line for display, without its timestamp. A JSON object becomes `LEVEL message name=value …`, without its source location.
+fn readable(line: &str) -> String {
+    let line = secrets::mask(line).replace('\t', " ");
+    let Ok(serde_json::Value::Object(mut fields)) = serde_json::from_str(&line) else {
+        let rest = timestamp(&line).and_then(|(_, at)| {
+            let after = line.get(at.end..)?;
+            Some(format!(
+                "{}{}",
+                line.get(..at.start)?,
+                after.strip_prefix('Z').unwrap_or(after).trim_start()
+            ))
+        });
+        return shortened(&rest.unwrap_or(line), LINE_LIMIT);
+    };
+    let text = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    fields.retain(|name, _| !matches!(name.as_str(), "timestamp" | "ts" | "time" | "target" | "caller"));
+    let mut words: Vec<String> = ["level", "message", "msg"]
+        .iter()
+        .filter_map(|name| fields.remove(*name))
+        .map(|v| text(&v))
+        .collect();
+    words.extend(fields.iter().map(|(name, value)| format!("{name}={}", text(value))));
+    shortened(&words.join(" "), LINE_LIMIT)
+}
+
+/// The times around which lines are kept.
+struct Anchors {
+    violation_ns: Option<i64>,
+    /// The start of the run, and the starts and ends of faults. Sorted.
+    faults_ns: Vec<i64>,
+}
+
+impl Anchors {
+    fn of(facts: &Facts<'_>) -> Anchors {
+        let ends = facts.faults.iter().flat_map(|fault| [fault.apply_ns, fault.end_ns(facts.end_ns)]);
+        let faults_ns: BTreeSet<i64> = ends.chain([0]).map(signed).collect();
+        let violation_ns = facts.proofs().next().map(|proof| signed(proof.at_ns));
+        Anchors { violation_ns, faults_ns: faults_ns.into_iter().collect() }
+    }
+
+    /// Keeps at most `limit` lines in their order: half of them closest to the violation, the others closest to a fault.
+    fn closest<T>(&self, lines: Vec<(i64, T)>, limit: usize) -> Vec<(i64, T)> {
+        if lines.len() <= limit {
+            return lines;
+        }
+        let mut order: Vec<usize> = (0..lines.len()).collect();
+        let mut reserved = 0;
+        if let Some(violation_ns) = self.violation_ns {
+            order.sort_by_key(|&at| lines[at].0.abs_diff(violation_ns));
+            reserved = limit / 2;
+        }
+        order[reserved..].sort_by_cached_key(|&at| self.distance_to_fault(lines[at].0));
+        let kept: BTreeSet<usize> = order[..limit].iter().copied().collect();
+        lines.into_iter().enumerate().filter(|(at, _)| kept.contains(at)).map(|(_, line)| line).collect()
+    }
+
+    fn distance_to_fault(&self, time_ns: i64) -> u64 {
+        let next = self.faults_ns.partition_point(|at_ns| *at_ns < time_ns);
+        let neighbours = self.faults_ns[next.saturating_sub(1)..].iter().take(2);
+        neighbours.map(|at_ns| at_ns.abs_diff(time_ns)).min().unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 2026-11-21T03:33:56Z.
+    const ORIGIN_NS: i128 = 1_795_232_036_000_000_000;
+
+    #[test]
+    fn common_log_formats_are_placed_on_the_clock_of_the_history() {
+        for line in [
+            r#"{"timestamp":"2026-11-21T03:33:57.250000Z","level":"INFO"}"#,
+            "2026-11-21 03:33:57.250 UTC [71] LOG:  database system is ready",
+            "2026-11-21 03:33:57,250 [myid:1] - INFO",
+            "[12] 2026/11/21 03:33:57.250000 [INF] Server is ready",
+            "4711:M 21 Nov 2026 03:33:57.250 * Ready",
+            // Local time, five and a half hours ahead and eight hours behind.
+            "2026-11-21  9:03:57.25 0 [Note] WSREP",
+            "2026-11-20T19:33:57.250-0800 x",
+        ] {
+            assert_eq!(timed(line, ORIGIN_NS, 30_000_000_000), [(1_250_000_000, line)]);
+        }
+    }
+
+    #[test]
+    fn a_line_without_a_timestamp_follows_the_previous_one() {
+        let log = "banner\n2026-11-21T03:33:55Z a\n\n2026-11-21T03:33:58Z panicked\n  at main.rs:12";
+        let times: Vec<i64> = timed(log, ORIGIN_NS, 1).iter().map(|(at, _)| at / 1_000_000_000).collect();
+        assert_eq!(times, [-1, -1, 2, 2]);
+        assert_eq!(timed("no time\n12:30", ORIGIN_NS, 1), []);
+    }
+
+    #[test]
+    fn a_long_log_is_cut_around_the_violation_and_the_faults() {
+        let anchors = Anchors { violation_ns: Some(900), faults_ns: vec![0, 300] };
+        let kept = anchors.closest((100..1000).map(|time| (time, ())).collect(), 6);
+        assert_eq!(kept.iter().map(|(time, ())| *time).collect::<Vec<_>>(), [299, 300, 301, 899, 900, 901]);
+    }
+
+    #[test]
+    fn lines_are_shown_as_text_without_their_timestamps() {
+        let line = r#"{"timestamp":"x","level":"INFO","message":"became leader","term":3,"target":"a::b"}"#;
+        assert_eq!(readable(line), "INFO became leader term=3");
+        assert_eq!(readable("47:M 21 Nov 2026 03:33:57.250 * Ready"), "47:M * Ready");
+    }
+}

@@ -1,0 +1,236 @@
+//! The nodes of a run: which one served each operation, and when each was the leader, down, paused or cut off.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use labrys_history::{Completion, History, Operation, Process, Value};
+
+use crate::describe::display_name;
+use crate::faults::{Fault, Leader, plain};
+
+/// Maximum number of nodes. Operations on further nodes are shown without one.
+const NODES_LIMIT: usize = 64;
+/// The endpoint of a cut link that stands for all clients.
+pub(crate) const CLIENTS: &str = "clients";
+
+/// A state other than being a healthy follower. Later variants are drawn over earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    Leader,
+    Paused,
+    Down,
+    CutOff,
+}
+
+impl State {
+    /// Returns the CSS class, which is also the name in the timeline's data.
+    pub fn class(self) -> &'static str {
+        match self {
+            State::Leader => "leader",
+            State::Paused => "paused",
+            State::Down => "down",
+            State::CutOff => "cut",
+        }
+    }
+}
+
+/// An interval in which a node was in one state. A node can be in several states at once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub state: State,
+    pub from_ns: u64,
+    pub to_ns: u64,
+    /// `leader of term 3`, `cut off from n3 n4 n5`.
+    pub label: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Node {
+    pub name: String,
+    /// Sorted by state, then by time.
+    pub spans: Vec<Span>,
+}
+
+impl Node {
+    /// Returns the spans that overlap the interval.
+    pub fn during(&self, from_ns: u64, to_ns: u64) -> impl Iterator<Item = &Span> {
+        self.spans.iter().filter(move |span| span.from_ns <= to_ns && span.to_ns >= from_ns)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Nodes {
+    pub list: Vec<Node>,
+    /// For each operation, the position of its node in `list`.
+    pub of_operation: Vec<Option<u8>>,
+    /// Whether leaders were observed. If so, a node that does not lead is a follower.
+    pub has_leaders: bool,
+}
+
+/// The parts of a run that node states are derived from.
+pub(crate) struct Sources<'a> {
+    pub history: &'a History,
+    pub operations: &'a [Operation<'a>],
+    pub faults: &'a [Fault],
+    pub leaders: &'a [Leader],
+    /// The configured names, which come first.
+    pub names: &'a [String],
+    pub end_ns: u64,
+}
+
+impl Nodes {
+    pub fn of(sources: &Sources<'_>) -> Nodes {
+        let served: Vec<Option<&Value>> =
+            sources.operations.iter().map(|operation| node_field(sources.history, operation)).collect();
+        let distinct: BTreeSet<&Value> = served.iter().flatten().copied().collect();
+        let list = names(sources, &distinct).into_iter().map(|name| Node { name, spans: Vec::new() });
+        let mut nodes = Nodes { list: list.collect(), ..Nodes::default() };
+        let position = |value| Some((value, nodes.position(&plain(value))? as u8));
+        let positions: BTreeMap<&Value, u8> = distinct.into_iter().filter_map(position).collect();
+        nodes.of_operation = served.iter().map(|value| positions.get((*value)?).copied()).collect();
+        nodes.add_faults(sources);
+        nodes.add_crashes(sources);
+        nodes.add_leaders(sources);
+        for node in &mut nodes.list {
+            node.spans.sort_by_key(|span| (span.state, span.from_ns));
+        }
+        nodes
+    }
+
+    /// Returns the node that served the operation at `position`.
+    pub fn serving(&self, position: usize) -> Option<&Node> {
+        self.list.get(usize::from((*self.of_operation.get(position)?)?))
+    }
+
+    /// Describes a node during an interval: `leader of term 3, cut off from n3 n4 n5`. Empty if nothing is known.
+    pub fn describe(&self, node: &Node, from_ns: u64, to_ns: u64) -> String {
+        let spans: Vec<&Span> = node.during(from_ns, to_ns).take(6).collect();
+        let has_role = spans.iter().any(|span| matches!(span.state, State::Leader | State::Down));
+        let role = (self.has_leaders && !has_role).then_some("follower");
+        role.into_iter().chain(spans.iter().map(|span| span.label.as_str())).collect::<Vec<_>>().join(", ")
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        let name = display_name(name);
+        self.list.iter().position(|node| node.name == name)
+    }
+
+    fn add(&mut self, name: &str, state: State, (from_ns, to_ns): (u64, u64), label: String) {
+        if let Some(position) = self.position(name) {
+            self.list[position].spans.push(Span { state, from_ns, to_ns, label });
+        }
+    }
+
+    fn add_faults(&mut self, sources: &Sources<'_>) {
+        for fault in sources.faults.iter().filter(|fault| fault.took_effect != Some(false)) {
+            let interval = (fault.apply_ns, fault.end_ns(sources.end_ns));
+            let state = match fault.kind.as_str() {
+                "kill" | "power-cut" | "restart" => Some(State::Down),
+                "pause" => Some(State::Paused),
+                _ => None,
+            };
+            if let Some(state) = state {
+                fault.nodes.iter().for_each(|name| self.add(name, state, interval, state.class().to_owned()));
+            }
+            for (name, label) in self.cut_off(fault) {
+                self.add(&name, State::CutOff, interval, label);
+            }
+        }
+    }
+
+    /// Returns the nodes that lose their two-way link to a majority or to the clients, each with a label.
+    fn cut_off(&self, fault: &Fault) -> Vec<(String, String)> {
+        if fault.cut.is_empty() {
+            return Vec::new();
+        }
+        let of_node = |node: &Node| {
+            let is_cut = |other: &&str| fault.drops(&node.name, other) || fault.drops(other, &node.name);
+            let mut lost: Vec<&str> =
+                self.list.iter().map(|other| other.name.as_str()).filter(is_cut).collect();
+            if (self.list.len() - lost.len()) * 2 > self.list.len() {
+                lost.clear();
+            }
+            lost.extend(Some(CLIENTS).filter(is_cut));
+            (!lost.is_empty()).then(|| (node.name.clone(), format!("cut off from {}", lost.join(" "))))
+        };
+        self.list.iter().filter_map(of_node).collect()
+    }
+
+    /// After an unexpected exit, a node counts as down until it serves an operation or a later fault restarts it.
+    fn add_crashes(&mut self, sources: &Sources<'_>) {
+        let exits = sources.history.named(Process::OBSERVER).filter(|event| &*event.f == "exit");
+        for exit in exits.filter(|event| event.value.get("expected") == Some(&Value::Bool(false))).take(200) {
+            let name = exit.value.get("node").map(plain).unwrap_or_default();
+            let Some(position) = self.position(&name) else { continue };
+            let served = sources.operations.iter().zip(&self.of_operation).find(|(operation, node)| {
+                **node == Some(position as u8)
+                    && operation.invoke_time_ns() > exit.time_ns
+                    && matches!(operation.completion(), Completion::Ok { .. })
+            });
+            let restarts = self.list[position].spans.iter().filter(|span| span.state == State::Down);
+            let ends = restarts.map(|span| span.to_ns).filter(|to_ns| *to_ns > exit.time_ns);
+            let to_ns = ends.chain(served.map(|(operation, _)| operation.invoke_time_ns())).min();
+            self.add(
+                &name,
+                State::Down,
+                (exit.time_ns, to_ns.unwrap_or(sources.end_ns)),
+                "crashed".to_owned(),
+            );
+        }
+    }
+
+    fn add_leaders(&mut self, sources: &Sources<'_>) {
+        for (leader, to_ns) in leaderships(sources) {
+            self.has_leaders = true;
+            let Some(position) = self.position(&leader.node) else { continue };
+            // A term's leadership does not survive a restart. Without terms, a restarted primary may still be the primary.
+            let down = self.list[position].spans.iter().filter(|span| span.state == State::Down);
+            let down =
+                down.map(|span| span.from_ns).filter(|at| leader.term.is_some() && *at > leader.time_ns);
+            let to_ns = down.fold(to_ns, u64::min);
+            let label = leader.term.map_or("leader".to_owned(), |term| format!("leader of term {term}"));
+            self.add(&leader.node, State::Leader, (leader.time_ns, to_ns), label);
+        }
+    }
+}
+
+/// Returns the `node` field of the operation's completion, or else of its invocation.
+fn node_field<'h>(history: &'h History, operation: &Operation<'h>) -> Option<&'h Value> {
+    let invoked = || {
+        let extra = history.event(operation.invoke_index())?.extra();
+        extra.iter().find(|(name, _)| name == "node").map(|(_, value)| value)
+    };
+    operation.completion_field("node").or_else(invoked).filter(|value| !value.is_nil())
+}
+
+/// Returns the configured names, followed by all others in natural order: `n2` before `n10`.
+fn names(sources: &Sources<'_>, served: &BTreeSet<&Value>) -> Vec<String> {
+    let of_faults = sources.faults.iter().flat_map(|fault| {
+        fault.nodes.iter().chain(fault.cut.iter().flat_map(|(from, to)| [from, to])).cloned()
+    });
+    let of_leaders = sources.leaders.iter().map(|leader| leader.node.clone());
+    let others = served.iter().map(|value| plain(value)).chain(of_faults).chain(of_leaders).map(display_name);
+    let others: BTreeSet<(usize, String)> = others.map(|name| (name.len(), name)).collect();
+    let all = sources.names.iter().map(display_name).chain(others.into_iter().map(|(_, name)| name));
+    let mut seen = BTreeSet::from([CLIENTS.to_owned()]);
+    all.filter(|name| seen.insert(name.clone())).take(NODES_LIMIT).collect()
+}
+
+/// Returns each leadership and its end. `role` events give both ends. Without them, a leader is assumed to lead until the next one does.
+fn leaderships(sources: &Sources<'_>) -> Vec<(Leader, u64)> {
+    let mut ended = Vec::new();
+    let mut current: BTreeMap<String, Leader> = BTreeMap::new();
+    for event in sources.history.named(Process::OBSERVER).filter(|event| &*event.f == "role") {
+        let Some(node) = event.value.get("node").map(plain) else { continue };
+        ended.extend(current.remove(&node).map(|leader| (leader, event.time_ns)));
+        if event.value.get("leads") == Some(&Value::Bool(true)) {
+            let term = event.value.get("term").and_then(Value::as_int).filter(|term| *term > 0);
+            current.insert(node.clone(), Leader { time_ns: event.time_ns, node, term });
+        }
+    }
+    ended.extend(current.into_values().map(|leader| (leader, sources.end_ns)));
+    if !ended.is_empty() {
+        return ended;
+    }
+    let ends = sources.leaders.iter().skip(1).map(|next| next.time_ns).chain([sources.end_ns]);
+    sources.leaders.iter().cloned().zip(ends).collect()
+}

@@ -1,0 +1,98 @@
+//! The head of the page, and the summary that a valid run opens on.
+
+use labrys_checker::observer::RUN_STARTED;
+use labrys_checker::verdict::Validity;
+use labrys_history::Process;
+use labrys_sanitize::text;
+use maud::{Markup, html};
+
+use super::validity_class;
+use crate::describe::{count, display_name, shortened};
+use crate::facts::Facts;
+use crate::summary::{self, milliseconds};
+
+/// Maximum length of a property of the run, in characters.
+const TEXT_LIMIT: usize = 300;
+
+pub(super) fn header(facts: &Facts<'_>) -> Markup {
+    let run = facts.inputs.run;
+    let validity = facts.inputs.verdict.validity;
+    html! {
+        header.(validity_class(validity)) {
+            h1 { span.verdict role="status" { (summary::word(validity)) } " " (facts.headline()) }
+            p.reason { (facts.reason()) }
+            dl.pairs {
+                (properties(facts))
+                @for (what, address) in &run.files { div { dt { (display_name(what)) } dd { (file_link(address)) } } }
+            }
+            @if !run.command.is_empty() {
+                p.repeat { span.soft { "Repeat " } code #command { (text::line(&run.command)) } " " button #copy type="button" hidden { "Copy" } }
+            }
+        }
+    }
+}
+
+/// Renders what was tested as items of a description list.
+pub(crate) fn properties(facts: &Facts<'_>) -> Markup {
+    let run = facts.inputs.run;
+    let started = facts.inputs.history.named(Process::OBSERVER).find(|event| &*event.f == RUN_STARTED);
+    let version = started.and_then(|event| event.value.get("version")?.as_text());
+    let system = match version.filter(|version| !run.system.ends_with(version)) {
+        Some(version) => format!("{} {version}", run.system),
+        None => run.system.clone(),
+    };
+    let is_run = !run.system.is_empty();
+    let nodes =
+        if run.nodes.is_empty() { String::new() } else { format!("{}, {}", run.nodes.len(), run.testbed) };
+    let faults = if run.faults.is_empty() && is_run { "none".to_owned() } else { run.faults.join(", ") };
+    let properties = [
+        ("History", if is_run { String::new() } else { run.name.clone() }),
+        ("System", system),
+        ("Enabled defect", run.defects.join(", ")),
+        ("Workload", run.workload.clone()),
+        ("Nodes", nodes),
+        ("Faults", faults),
+        ("Seed", run.seed.map(|seed| seed.to_string()).unwrap_or_default()),
+        ("Started", run.started.clone()),
+        ("Duration", facts.times.duration(facts.end_ns)),
+    ];
+    html! {
+        @for (name, value) in properties.iter().filter(|(_, value)| !value.is_empty()) {
+            div { dt { (name) } dd { (shortened(value, TEXT_LIMIT)) } }
+        }
+    }
+}
+
+/// Links to a file of the run. `path` is relative to the report.
+pub(super) fn file_link(path: &str) -> Markup {
+    let path = text::line(path);
+    html! { a href=(super::encoded_path(&path)) { (path.trim_start_matches("../")) } }
+}
+
+/// Renders a number as an item of a `ul.tiles`.
+pub(crate) fn tile(number: &str, label: &str, detail: &str) -> Markup {
+    html! { li { strong { (number) } " " (label) br; span.soft { (detail) } } }
+}
+
+/// Renders the main numbers of the run, and the situations that it did and did not exercise.
+pub(crate) fn overview(facts: &Facts<'_>) -> Markup {
+    let [ok, fail, info] = facts.outcomes();
+    let tile = |number: String, label: &str, detail: String| tile(&number, label, &detail);
+    let took_effect = facts.faults.iter().filter(|fault| fault.took_effect == Some(true)).count() as u64;
+    let checks = &facts.inputs.verdict.checks;
+    let passed = checks.iter().filter(|check| check.validity == Validity::Valid).count() as u64;
+    html! {
+        ul.tiles {
+            (tile(count(ok + fail + info), "operations", format!("{} ok, {} fail, {} info", count(ok), count(fail), count(info))))
+            (tile(count(facts.faults.len() as u64), "faults", format!("{} took effect", count(took_effect))))
+            @if let Some(last) = facts.leaders.last() {
+                (tile(count(facts.leaders.len() as u64 - 1), "leader changes", format!("last to {}", last.node)))
+            }
+            @if let Some(ms) = facts.recovery_ms.filter(|_| !facts.faults.is_empty()) {
+                (tile(milliseconds(ms), "to recover", "after the last fault".to_owned()))
+            }
+            @if !checks.is_empty() { (tile(count(passed), "checks passed", format!("of {}", checks.len()))) }
+        }
+        ul.coverage { @for line in crate::exercised::lines(facts) { li { (line) } } }
+    }
+}

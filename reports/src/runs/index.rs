@@ -1,0 +1,176 @@
+//! Renders the index of many runs: their failures by signature, and a table that `assets/index.js` sorts and filters.
+
+use labrys_checker::verdict::Validity;
+use maud::{Markup, PreEscaped, html};
+use serde_json::{Value, json};
+
+use super::groups::by_frequency;
+use super::{Group, RunSummary, groups};
+use crate::columns::script_safe;
+use crate::describe::{count, display_name, plural, shortened};
+use crate::page::sections::head;
+use crate::page::{document, encoded_path, validity_class};
+use crate::summary;
+
+const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/index.js")];
+/// Maximum length of a reason or a command, in characters.
+const TEXT_LIMIT: usize = 400;
+/// Maximum number of groups that are listed, and of names within a group.
+const GROUPS_LIMIT: usize = 200;
+const NAMES_LIMIT: usize = 6;
+
+/// The pages that the index can link to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Links {
+    /// Only reports.
+    Files,
+    /// Also the pages of the local server, below `-/`.
+    Server,
+}
+
+/// Renders the index as a self-contained page. `title` names the directory.
+#[must_use]
+pub fn index(title: &str, runs: &[RunSummary], links: Links) -> String {
+    let groups = groups(runs);
+    let mut group_of = vec![None; runs.len()];
+    for (number, group) in groups.iter().enumerate() {
+        group.members.iter().for_each(|position| group_of[*position] = Some(number));
+    }
+    let rows: Vec<Value> = runs.iter().zip(group_of).map(|(run, group)| row(run, group, links)).collect();
+    let data = json!({ "served": links == Links::Server, "runs": rows });
+    let validity =
+        runs.iter().map(|run| run.validity.unwrap_or(Validity::Unknown)).max().unwrap_or(Validity::Unknown);
+    let title = format!("{} in {}", plural(runs.len() as u64, "run"), shortened(title, 200));
+    let body = html! {
+        body {
+            header.(validity_class(validity)) {
+                h1 { @if validity == Validity::Invalid { span.verdict { (summary::word(validity)) } " " } (title) }
+                p.reason { (counts(runs)) }
+                @for run in runs.iter().filter(|run| run.is_running && links == Links::Server).take(GROUPS_LIMIT) {
+                    p { "In progress: " a href=(link(run, links)) { (shortened(&run.path, 200)) } }
+                }
+            }
+            main {
+                @if !groups.is_empty() { (failures(runs, &groups, links)) }
+                section #runs { h2 { "Runs" } div #table { noscript { p { "The table of runs needs JavaScript." } } } }
+            }
+            script type="application/json" id="runs-data" { (PreEscaped(script_safe(&data.to_string()))) }
+            script { @for part in SCRIPT { (PreEscaped(part)) } }
+        }
+    };
+    document(&title, &body)
+}
+
+/// Summarizes the index for the terminal: the number of runs with each verdict, and one line for each group of failures.
+#[must_use]
+pub fn text(runs: &[RunSummary]) -> String {
+    let mut text = format!("{}: {}\n", plural(runs.len() as u64, "run"), counts(runs));
+    for group in groups(runs).iter().take(GROUPS_LIMIT) {
+        let (size, out_of) = (count(group.members.len() as u64), count(group.out_of as u64));
+        let (signature, subject) = (display_name(group.signature), subject(&runs[group.members[0]]));
+        text += &format!("  {size} of {out_of}  {signature}  {subject}\n");
+    }
+    text
+}
+
+fn state(run: &RunSummary) -> &'static str {
+    match run.validity {
+        Some(Validity::Valid) => "valid",
+        Some(Validity::Invalid) => "invalid",
+        Some(Validity::Unknown) => "unknown",
+        None if run.is_running => "running",
+        None => "no verdict",
+    }
+}
+
+/// `3 invalid, 17 valid`.
+fn counts(runs: &[RunSummary]) -> String {
+    let counted = ["invalid", "unknown", "no verdict", "running", "valid"].into_iter().filter_map(|name| {
+        let number = runs.iter().filter(|run| state(run) == name).count();
+        let name = if name == "no verdict" { "without a verdict" } else { name };
+        (number > 0).then(|| format!("{} {name}", count(number as u64)))
+    });
+    counted.collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the URL of a run's page, or an empty string if it has none.
+fn link(run: &RunSummary, links: Links) -> String {
+    match (run.has_report, links) {
+        _ if run.path.is_empty() => String::new(),
+        (true, _) => format!("{}/report/index.html", encoded_path(&run.path)),
+        (false, Links::Server) => format!("-/live/{}", encoded_path(&run.path)),
+        (false, Links::Files) => String::new(),
+    }
+}
+
+fn subject(run: &RunSummary) -> String {
+    let defects =
+        if run.defects.is_empty() { String::new() } else { format!(" with {}", run.defects.join(", ")) };
+    shortened(&format!("{}{defects}", run.system), 200)
+}
+
+fn row(run: &RunSummary, group: Option<usize>, links: Links) -> Value {
+    json!({
+        "verdict": state(run),
+        "anomaly": display_name(&run.anomaly),
+        "name": display_name(&run.name),
+        "system": subject(run),
+        "testbed": display_name(&run.testbed),
+        "workload": display_name(&run.workload),
+        "faults": shortened(&run.faults.join(", "), TEXT_LIMIT),
+        "duration": run.duration_ms,
+        // JavaScript's numbers cannot represent every seed.
+        "seed": run.seed.map(|seed| seed.to_string()).unwrap_or_default(),
+        "started": display_name(&run.started),
+        "reason": shortened(&run.reason, TEXT_LIMIT),
+        "command": if run.has_report { String::new() } else { shortened(&run.command, TEXT_LIMIT) },
+        "group": group,
+        "link": link(run, links),
+        "path": encoded_path(&run.path),
+    })
+}
+
+fn failures(runs: &[RunSummary], groups: &[Group<'_>], links: Links) -> Markup {
+    html! {
+        section #failures {
+            h2 { "Failures" }
+            div.scroll { table.groups {
+                caption { "Grouped by signature. Each invalid run is in one group." }
+                thead { (head(&["runs", "anomaly", "system", "signature", "example"])) }
+                tbody { @for (number, group) in groups.iter().enumerate().take(GROUPS_LIMIT) { (group_row(runs, number, group, links)) } }
+            } }
+            @if groups.len() > GROUPS_LIMIT { p { "… and " (plural((groups.len() - GROUPS_LIMIT) as u64, "more group")) } }
+        }
+    }
+}
+
+fn group_row(runs: &[RunSummary], number: usize, group: &Group<'_>, links: Links) -> Markup {
+    let members = || group.members.iter().map(|position| &runs[*position]);
+    let Some(example) = members().min_by_key(|run| !run.has_report) else { return html! {} };
+    let anomalies = by_frequency(members().map(|run| &run.anomaly));
+    let others =
+        by_frequency(members().flat_map(|run| &run.signatures).filter(|name| *name != group.signature));
+    let (size, link) = (group.members.len(), link(example, links));
+    html! { tr {
+        td.number {
+            a href={ "#group=" (number) } { strong { (count(size as u64)) } " of " (count(group.out_of as u64)) }
+            br; progress value=(size) max=(group.out_of) aria-hidden="true" {}
+        }
+        td { strong { (display_name(anomalies[0].0)) } (also(&anomalies[1..])) }
+        td { (subject(example)) }
+        td { code { (display_name(group.signature)) } (also(&others)) }
+        td {
+            @let seed = format!("seed {}", example.seed.unwrap_or_default());
+            @if link.is_empty() { (seed) } @else { a href=(link) { (seed) } }
+            ": " (shortened(&example.reason, TEXT_LIMIT))
+        }
+    } }
+}
+
+/// Lists further names with their counts.
+fn also(names: &[(&str, usize)]) -> Markup {
+    let listed =
+        names.iter().take(NAMES_LIMIT).map(|(name, number)| format!("{} ({number})", display_name(name)));
+    let listed: Vec<String> = listed.chain((names.len() > NAMES_LIMIT).then(|| "…".to_owned())).collect();
+    html! { @if !listed.is_empty() { br; span.soft { "also " (listed.join(", ")) } } }
+}

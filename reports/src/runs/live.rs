@@ -1,0 +1,60 @@
+//! Renders a run that has no report yet. `assets/live.js` fetches the page again and again, and replaces its `main` element.
+
+use labrys_checker::verdict::Validity;
+use maud::{Markup, PreEscaped, html};
+
+use crate::describe::{count, shortened};
+use crate::facts::Facts;
+use crate::logs::Logs;
+use crate::page::{document, explanation, head, sections};
+use crate::report::ReportError;
+use crate::{Inputs, rate};
+
+const SCRIPT: [&str; 2] = [include_str!("../assets/dom.js"), include_str!("../assets/live.js")];
+/// The current rate is the mean over this long.
+const RECENT_NS: u64 = 2_000_000_000;
+
+/// Renders a page of the local server. `inputs` has the history so far and the verdict on it, of which only violations are shown.
+pub fn live(inputs: &Inputs<'_>, is_running: bool) -> Result<String, ReportError> {
+    let facts = Facts::of(*inputs);
+    let is_invalid = inputs.verdict.validity == Validity::Invalid;
+    let state = if is_running { "In progress" } else { "Ended without a report" };
+    let finding = if is_invalid { facts.headline() } else { "no violation found so far".to_owned() };
+    let body = html! {
+        body {
+            nav { a href="/" { "All runs" } span #connection .missed role="status" {} }
+            main {
+                header.(if is_invalid { "invalid" } else { "unknown" }) {
+                    h1 { span.verdict { (state) ":" } " " (finding) }
+                    @if is_invalid { p.reason { (facts.reason()) } }
+                    dl.pairs { (head::properties(&facts)) }
+                }
+                section #now { (tiles(&facts)) }
+                @if is_invalid { (explanation::section(&facts, &Logs::of(&facts))) }
+                (sections::plot(&facts, "rate", "Rate", &rate::svg(&facts)?))
+                (sections::faults(&facts))
+            }
+            script { @for part in SCRIPT { (PreEscaped(part)) } }
+        }
+    };
+    Ok(document(&format!("{state}: {finding}"), &body))
+}
+
+fn tiles(facts: &Facts<'_>) -> Markup {
+    let [ok, fail, info] = facts.outcomes();
+    let since_ns = facts.end_ns.saturating_sub(RECENT_NS);
+    let recent =
+        facts.operations.iter().rev().take_while(|operation| operation.invoke_time_ns() >= since_ns).count();
+    let rate = recent as f64 * 1e9 / (facts.end_ns - since_ns).max(1) as f64;
+    let faults = facts.faults.iter().filter(|fault| fault.undone_ns.is_none());
+    let faults: Vec<String> = faults.map(|fault| shortened(&fault.what, 200)).take(20).collect();
+    let state = |node| facts.nodes.describe(node, facts.end_ns, facts.end_ns);
+    html! {
+        ul.tiles {
+            (head::tile(&format!("{rate:.0}"), "operations/s", "in the last 2 s"))
+            (head::tile(&count(ok), "ok", &format!("{} fail, {} info or in flight", count(fail), count(info))))
+            (head::tile(&faults.len().to_string(), "active faults", &faults.join("; ")))
+        }
+        dl.pairs.states { @for node in &facts.nodes.list { div { dt { (node.name) } dd { (state(node)) } } } }
+    }
+}

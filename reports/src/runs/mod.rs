@@ -1,0 +1,87 @@
+//! Pages about several runs, or about a run that has not finished: the [`index`], a [`comparison`] and the [`live`] view.
+
+mod comparison;
+mod groups;
+mod index;
+mod live;
+
+use labrys_checker::verdict::{Validity, Verdict};
+use serde::{Deserialize, Serialize};
+
+pub use self::comparison::comparison;
+pub use self::groups::{Group, groups};
+pub use self::index::{Links, index, text};
+pub use self::live::live;
+use crate::RunDescription;
+
+/// One row of the index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunSummary {
+    /// The name of the test or campaign.
+    pub name: String,
+    /// The system under test, with its version if that is known.
+    pub system: String,
+    /// The defects that were enabled in the system.
+    pub defects: Vec<String>,
+    /// The workload.
+    pub workload: String,
+    /// The requested fault kinds.
+    pub faults: Vec<String>,
+    /// Where the nodes ran.
+    pub testbed: String,
+    /// The seed.
+    pub seed: Option<u64>,
+    /// Start time in RFC 3339 format; empty if unknown.
+    pub started: String,
+    /// Length of the run, if it is known.
+    pub duration_ms: Option<u64>,
+    /// The verdict; `None` if the run has none.
+    pub validity: Option<Validity>,
+    /// The name of the first anomaly, e.g. `Stale read`. Empty unless the run is invalid.
+    pub anomaly: String,
+    /// Why the run is not valid.
+    pub reason: String,
+    /// The violated checkers, each with its anomaly for transactions: `linearizable`, `isolation/G1c`.
+    pub signatures: Vec<String>,
+    /// The command that repeats the run; empty if unknown.
+    pub command: String,
+    /// The run directory relative to the index; empty if the run has none.
+    #[serde(skip)]
+    pub path: String,
+    /// Whether the run directory has a report.
+    #[serde(skip)]
+    pub has_report: bool,
+    /// Whether the run is still in progress.
+    #[serde(skip)]
+    pub is_running: bool,
+}
+
+impl RunSummary {
+    /// Returns the summary of a run that has no verdict yet.
+    #[must_use]
+    pub fn of(run: RunDescription) -> RunSummary {
+        let RunDescription {
+            name, system, defects, workload, faults, testbed, seed, started, command, ..
+        } = run;
+        RunSummary {
+            name,
+            system,
+            defects,
+            workload,
+            faults,
+            testbed,
+            seed,
+            started,
+            command,
+            ..RunSummary::default()
+        }
+    }
+}
+
+/// Returns the name of the first anomaly in a verdict, or an empty string unless the verdict is invalid.
+#[must_use]
+pub fn anomaly(verdict: &Verdict) -> String {
+    let invalid = verdict.checks.iter().filter(|check| check.validity == Validity::Invalid);
+    invalid.min_by_key(|check| check.reason.is_empty()).map(crate::proof::anomaly_name).unwrap_or_default()
+}

@@ -1,0 +1,54 @@
+//! Plots the sum of the balances that each read of a bank returned. The sum must be constant. O(n log n).
+
+use std::collections::BTreeMap;
+
+use labrys_history::{Completion, Operation, Value};
+use plotters::coord::types::RangedCoordf64;
+use plotters::prelude::*;
+
+use crate::facts::Facts;
+use crate::plots::{OUTCOME_COLOURS, Panel, chart, picture, rounded, seconds, seconds_range};
+use crate::report::ReportError;
+
+/// Reads that fall into the same cell of this grid share one point.
+const GRID: (f64, f64) = (250.0, 40.0);
+
+/// Returns `None` unless the history has transfers and reads of balances.
+pub(crate) fn svg(facts: &Facts<'_>) -> Result<Option<String>, ReportError> {
+    if !facts.functions.contains_key("transfer") {
+        return Ok(None);
+    }
+    let totals: Vec<(f64, f64)> = facts.operations.iter().filter_map(total).collect();
+    let Some(&(_, first)) = totals.first() else { return Ok(None) };
+    let (lowest, highest) =
+        totals.iter().fold((first, first), |(low, high), &(_, y)| (low.min(y), high.max(y)));
+    let margin = ((highest - lowest) * 0.1).max(1.0).max(first.abs() * 1e-9);
+    let cell = |&(x, y): &(f64, f64)| {
+        let row = (y - lowest) / (highest - lowest + margin) * GRID.1;
+        (((x / seconds_range(facts).end * GRID.0) as u32, row as u32, y == first), (x, y))
+    };
+    let points: BTreeMap<(u32, u32, bool), (f64, f64)> = totals.iter().map(cell).collect();
+    let panel = Panel {
+        title: "Sum of the balances in each read",
+        label: |sum| rounded(*sum).to_string(),
+        is_bottom: true,
+    };
+    let description = "one point per read, in another colour if it differs from the first, faults shaded";
+    let picture = picture("total", 260, "Sum of the balances over time", description, |area| {
+        let mut chart = chart(area, facts, &panel, RangedCoordf64::from(lowest - margin..highest + margin))?;
+        let point = |(&(.., is_first), &at): (&(u32, u32, bool), &(f64, f64))| {
+            Circle::new(at, if is_first { 2 } else { 3 }, OUTCOME_COLOURS[usize::from(!is_first)].filled())
+        };
+        chart.draw_series(points.iter().map(point)).map(drop)
+    });
+    picture.map(Some)
+}
+
+/// Returns the time and the sum of a successful read of balances.
+fn total(operation: &Operation) -> Option<(f64, f64)> {
+    let Completion::Ok { value: Value::Map(balances), time_ns, .. } = operation.completion() else {
+        return None;
+    };
+    let sum = balances.iter().map(|(_, balance)| Some(balance.as_int()? as f64)).sum::<Option<f64>>();
+    Some((seconds(time_ns), sum.filter(|_| operation.f() == "read")?))
+}
