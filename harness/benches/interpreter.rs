@@ -41,7 +41,7 @@ fn recorder(directory: &Path, clock: MonotonicClock) -> Recorder {
 fn programs(directory: &Path) -> Programs {
     let answer = "BEGIN { while ((getline line) > 0) { print \"{\\\"type\\\":\\\"ok\\\"}\"; fflush() } }";
     let command = ["awk", answer].map(str::to_owned).to_vec();
-    let nodes = InterpreterConfig::default().nodes;
+    let nodes = InterpreterConfig::default().nodes.len();
     Programs::new(
         vec![ProgramCommand { address: "n1".to_owned(), command }; nodes],
         directory.to_owned(),
