@@ -305,6 +305,7 @@ impl World {
 /// Checks a finished run and returns its result.
 pub(crate) fn check_world(mut world: World, ended: Ended, budget: Budget<'_>) -> Result<Simulated> {
     record_end(&mut world, &ended);
+    let origin_ns = clock_origin_ns(&world);
     let World {
         config,
         history,
@@ -315,7 +316,6 @@ pub(crate) fn check_world(mut world: World, ended: Ended, budget: Budget<'_>) ->
         snapshots_installed,
         trace,
         event_queue,
-        origin_ns,
         ..
     } = world;
     let trace = trace.ended(event_queue, origin_ns);
@@ -336,11 +336,17 @@ pub(crate) fn check_world(mut world: World, ended: Ended, budget: Budget<'_>) ->
     })
 }
 
+/// Returns the simulated time that messages call zero: the start of the history, or of the simulation if the clients never started.
+fn clock_origin_ns(world: &World) -> u64 {
+    if world.origin_ns == u64::MAX { 0 } else { world.origin_ns }
+}
+
 /// Records the findings of the oracles and of the liveness checks, and closes the history.
 fn record_end(world: &mut World, ended: &Ended) {
     let mut seen = BTreeSet::new();
     let violations = world.oracles.violations.iter().filter(|violation| seen.insert(violation.property));
     let mut events: Vec<_> = violations
+        .map(|found| Violation { at_ns: found.at_ns.saturating_sub(clock_origin_ns(world)), ..found.clone() })
         .map(|violation| finding(violation.property.name(), Validity::Invalid, &violation.to_string()))
         .collect();
     if events.is_empty() && world.config.checks == Checks::All {
