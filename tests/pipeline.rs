@@ -115,7 +115,8 @@ fn junit_has_every_real_run_and_environment_failures() {
         "{failed}"
     );
     let left = names_in(directory.path().join("labrys-runs")).into_iter();
-    let left: Vec<String> = left.filter(|name| !["labrys", "latest", "index.html"].contains(&name.as_str())).collect();
+    let left: Vec<String> =
+        left.filter(|name| !["labrys", "latest", "index.html"].contains(&name.as_str())).collect();
     assert!(left.is_empty(), "{left:?}");
 }
 
