@@ -57,7 +57,7 @@ enum Command {
     /// Run scripted Raft scenarios, or explore all states of a small cluster
     Scenario(commands::scenario::Arguments),
     /// Check histories from Jepsen, Porcupine or your own tests
-    Check(commands::check::Arguments),
+    Check(Box<commands::check::Arguments>),
     /// Convert a history to another format
     Convert(commands::convert::Arguments),
     /// Rebuild the report of a run, or write an index of many runs

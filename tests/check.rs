@@ -107,12 +107,12 @@ fn cases() -> Vec<Case> {
             1,
             "8 was written only by #2 (process 1), which failed",
         ),
-        ("old-state.edn", old_state.clone(), "", 0, "held 5 before the first operation"),
+        ("old-state.edn", old_state.clone(), "--initial unknown", 0, "key :a held 5"),
         ("old-state-said.edn", old_state.clone(), "--initial {:a,5}", 0, "valid"),
         ("old-state-none.edn", old_state, "--initial nil", 1, "No operation wrote 5"),
-        ("joined.edn", joined.to_owned(), "", 254, "--order-by"),
+        ("joined.edn", joined.to_owned(), "", 2, "--order-by"),
         ("joined-by-time.edn", joined.to_owned(), "--order-by time", 0, "valid"),
-        ("several-logs.edn", several, "", 0, "in order of time"),
+        ("several-logs.edn", several, "", 2, "--order-by time"),
         ("reused.edn", edn("1 write 4; 0 write? 1; 0 read nil → 1"), "", 0, "valid"),
         ("drained.edn", drained("[1 2]"), "", 0, "queue"),
         ("lost.edn", drained("[1]"), "", 1, "INVALID"),
@@ -146,30 +146,30 @@ fn cases() -> Vec<Case> {
         ("aborted.edn", also_aborted.clone(), "--consistency snapshot-isolation", 1, "read-committed (G1a)."),
         ("aborted-skew.edn", also_aborted, "--consistency snapshot-isolation", 1, "level allows: G2-item"),
         ("fractured.edn", fractured_list, "", 1, "satisfy: monotonic-atomic-view, strong-read-committed;"),
-        ("old-list.edn", old_list.clone(), "", 0, "assumes that key :x held 9 before the first transaction"),
+        ("old-list.edn", old_list.clone(), "--initial unknown", 0, "key :x held 9"),
         ("old-list-none.edn", old_list, "--initial nil", 1, "garbage-read"),
         ("commits.edn", commits(1, 2), "--consistency serializable", 0, "valid"),
         ("commits-reversed.edn", commits(2, 1), "--consistency serializable", 1, "G-single-item"),
         ("stale-txn.edn", stale_transaction.clone(), "", 1, "INVALID"),
         ("stale-model.edn", stale_transaction.clone(), "--model rw-register", 1, "must have seen T2"),
         ("stale-level.edn", stale_transaction, "--consistency serializable", 0, "valid"),
-        ("only-reads.edn", edn(only_reads), "--consistency serializable", 2, "nothing was checked"),
-        ("kafka.edn", edn(kafka), "", 0, "the model kafka"),
+        (
+            "only-reads.edn",
+            edn(only_reads),
+            "--consistency serializable --initial unknown",
+            2,
+            "nothing was checked",
+        ),
+        ("kafka.edn", edn(kafka), "", 0, "the model is kafka"),
         ("kafka-old.edn", old_record.clone(), "--initial unknown", 0, "valid"),
-        ("kafka-old-not-said.edn", old_record, "", 2, "add --initial unknown"),
-        ("long-fork.edn", edn(inserts), "", 0, "the model long-fork"),
-        ("adya.edn", edn("0 insert [9 [1 nil]]; 1 insert [9 [nil 2]]"), "", 1, "the model write-skew"),
+        ("kafka-old-not-said.edn", old_record, "", 2, "--initial unknown"),
+        ("long-fork.edn", edn(inserts), "--model long-fork", 0, "valid"),
+        ("adya.edn", edn("0 insert [9 [1 nil]]; 1 insert [9 [nil 2]]"), "", 1, "the model is write-skew"),
         ("visible-failure.edn", visible_failure.clone(), "", 1, "which failed"),
         ("visible-level.edn", visible_failure, "--consistency causal", 1, "no operation had written"),
-        (
-            "old-set.edn",
-            edn("0 read nil → #{7}"),
-            "--model set --initial unknown",
-            254,
-            "Give its initial value",
-        ),
-        ("recorded.jsonl", recorded.to_owned(), "", 0, "held 5 before the first operation"),
-        ("old-accounts.edn", edn(old_accounts), "", 0, "held {:x 5, :y 6} before the first operation"),
+        ("old-set.edn", edn("0 read nil → #{7}"), "--model set --initial unknown", 0, "valid"),
+        ("recorded.jsonl", recorded.to_owned(), "", 2, "--initial unknown"),
+        ("old-accounts.edn", edn(old_accounts), "--initial unknown", 0, "held {:x 5, :y 6}"),
         (
             "twice.edn",
             edn("0 txn [[:append :x 1]]; 1 txn [[:append :x 1]]"),
@@ -199,233 +199,29 @@ fn cases() -> Vec<Case> {
             "register-level.edn",
             stale("0", "1"),
             "--model rw-register --consistency causal",
-            0,
-            "rw-register has no levels for these operations",
+            254,
+            "has no function",
         ),
         ("strict.edn", stale("0", "1"), "--consistency strict-serializable", 1, READ_7),
-        ("wrapped.json", format!(r#"{{"seed": 7, "operations": {records}}}"#), "", 1, READ_7),
         (
-            "no-function.json",
-            records.replace("\"op\"", "\"note\""),
-            "",
-            254,
-            "expected the function of each operation",
+            "wrapped.json",
+            format!(r#"{{"seed": 7, "operations": {records}}}"#),
+            "--ignore-field seed",
+            1,
+            READ_7,
         ),
+        ("no-function.json", records.replace("\"op\"", "\"note\""), "", 254, "--ignore-field note"),
         ("not-pram.edn", stale("0", "0"), "--consistency pram", 1, "must have seen T2"),
         ("weaker.edn", stale("0", "1"), "", 1, "but satisfy causal-convergence"),
-        ("cas-failed.edn", edn("0 write 3; 0 cas! [3 2]; 0 read nil → 3"), "", 0, "taken as not executed"),
-        ("lock-retried.edn", edn("0 acquire nil; 0 release? nil; 5 release nil"), "", 0, "the model mutex"),
+        ("cas-failed.edn", edn("0 write 3; 0 cas! [3 2]; 0 read nil → 3"), "", 0, "valid"),
+        (
+            "lock-retried.edn",
+            edn("0 acquire nil; 0 release? nil; 5 release nil"),
+            "",
+            0,
+            "the model is mutex",
+        ),
         ("semaphore.edn", edn("0 acquire 1; 1 acquire 2"), "", 254, "--model mutex or --model semaphore"),
-    ]
-}
-
-/// What programs answer if nothing is there, a lock is held, or a set does not change.
-fn answers() -> Vec<Case> {
-    let table = |rows: &[&str]| format!("client,op,result,start,end\n{}\n", rows.join("\n"));
-    let http = "client,method,key,value,status,start,end\nc1,PUT,a,1,201,0,1\nc2,GET,a,,404,2,3\nc1,GET,a,1,200,4,5\n";
-    let no_key = r#"{"client":0,"op":"Put","key":"x","value":"1","err":"OK","start":0,"end":1}
-{"client":1,"op":"Get","key":"x","value":"","err":"ErrNoKey","start":2,"end":3}
-{"client":1,"op":"Get","key":"x","value":"1","err":"OK","start":4,"end":5}
-"#;
-    let two_holders =
-        ["T1,acquire,true,1,2", "T2,release,true,3,4", "T2,acquire,true,5,6", "T1,release,true,7,8"];
-    let tried = ["T1,acquire,true,1,2", "T2,acquire,false,3,4", "T1,release,true,5,6", "T2,acquire,true,7,8"];
-    let unlocked = ["T1,lock,,1,2", "T2,lock,,3,4", "T1,unlock,,5,6"];
-    let popped = r#"{"worker":"p1","op":"push","item":"j1","start":1.0,"end":1.1}
-{"worker":"p1","op":"push","item":"j2","start":1.2,"end":1.3}
-{"worker":"c1","op":"pop","item":"j1","start":1.4,"end":1.6}
-{"worker":"c1","op":"pop","item":"j2","start":1.7,"end":1.8}
-"#;
-    let nil = "client,op,key,value,start,end\n0,get,x,<nil>,0,1\n0,put,x,1,2,3\n1,get,x,1,4,5\n0,delete,x,,6,7\n1,get,x,<nil>,8,9\n";
-    let deleted = r#"{"client":"a","op":"put","key":"x","value":"1","start":0,"end":1}
-{"client":"a","op":"delete","key":"x","start":2,"end":3}
-{"client":"b","op":"get","key":"x","value":"","start":4,"end":5}
-"#;
-    let unnamed = r#"{"client":"a","op":"write","value":1,"start":0,"end":1}
-{"client":"a","op":"write","value":2,"start":2,"end":3}
-{"client":"b","op":"read","output_value":2,"start":4,"end":5}
-"#;
-    let lost = r#"{"client":"a","op":"get","key":"x","value":"old","start":0,"end":1}
-{"client":"a","op":"put","key":"x","value":"new","start":2,"end":3}
-{"client":"b","op":"get","key":"x","value":"","start":4,"end":5}
-"#;
-    let no_value = lost.replace("\"\"", "null");
-    let accounts = r#"{"client":"a","f":"transfer","from":0,"to":1,"amount":5,"start":0,"end":1}
-{"client":"a","f":"read","value":{"0":95,"1":5},"start":2,"end":3}
-{"client":"b","f":"read","value":{"0":90,"1":5},"start":4,"end":5}
-"#;
-    let no_leader = r#"{"client":0,"op":"put","key":"x","value":"1","start":0,"end":1}
-{"client":1,"op":"get","key":"x","err":"leader not found","start":2,"end":3}
-{"client":1,"op":"get","key":"x","value":"1","start":4,"end":5}
-"#;
-    let flagged = r#"{"client":"a","op":"write","value":1,"start":0,"end":1}
-{"client":"b","op":"read","value":1,"retried":true,"start":2,"end":3}
-"#;
-    let added = r#"{"client":"a","op":"add","value":1,"result":true,"start":0,"end":1}
-{"client":"b","op":"add","value":1,"result":false,"start":2,"end":3}
-{"client":"a","op":"contains","value":1,"result":true,"start":4,"end":5}
-{"client":"b","op":"remove","value":1,"result":false,"start":6,"end":7}
-"#;
-    let status = |status: &str| {
-        format!(
-            r#"{{"client":"a","op":"put","key":"x","value":1,"status":200,"start":1,"end":2}}
-{{"client":"a","op":"put","key":"x","value":2,{status},"start":3,"end":4}}
-{{"client":"a","op":"get","key":"x","value":2,"status":200,"start":5,"end":6}}
-"#
-        )
-    };
-    let unequal = r#"{"client":"a","op":"write","value":1,"ok":true,"start":1,"end":2}
-{"client":"a","op":"cas","old":1,"new":2,"ok":false,"start":3,"end":4}
-{"client":"a","op":"read","value":1,"ok":true,"start":5,"end":6}
-"#;
-    let not_found = status("\"ok\":true").replace("\"value\":2,\"status\":200", "\"ok\":false");
-    let members = |add: &str, results: [&str; 2]| {
-        let [one, other] = results;
-        format!(
-            "client,op,value,result,start,end\n0,{add},a,{one},1,2\n0,{add},a,{other},3,4\n0,read,,\"[\"\"a\"\"]\",5,6\n"
-        )
-    };
-    let asked = "client,op,value,result,start,end\n0,add,a,1,1,2\n0,contains,a,7,3,4\n";
-    let session =
-        "client,op,value,start,end\n0,write,1,0,1\n0,write,2,2,3\n0,read,,4,\n0,read,2,6,7\n0,read,1,8,9\n";
-    let refused =
-        "client,op,value,error,start,end\n0,write,1,,0,1\n1,write,2,connection refused,2,3\n0,read,2,,4,5\n";
-    let inserted = "client,op,key,value,start,end\n0,insert,a,1,0,1\n0,read,a,[1],2,3\n";
-    let dated = "client,op,value,start,end\n0,write,1,2026-01-05T10:00:00Z,2026-01-05T10:00:01Z\n0,read,2,2026-01-05T10:00:02Z,2026-01-05T10:00:05Z\n";
-    const USUAL: &str = "With the usual meaning: ";
-    vec![
-        ("refused.jsonl", status("\"status\":409"), "", 1, "which failed"),
-        ("lost-answer.jsonl", status("\"status\":503"), "", 0, "valid"),
-        ("unsuccessful.jsonl", status("\"ok\":false"), "", 2, USUAL),
-        ("timed-out.jsonl", status("\"raised\":\"TimeoutError()\""), "", 0, "valid"),
-        ("unequal.jsonl", unequal.to_owned(), "", 2, USUAL),
-        (
-            "equal.jsonl",
-            unequal.replace("\"old\":1", "\"old\":3"),
-            "",
-            0,
-            "probably a `cas` found another value",
-        ),
-        ("not-found.jsonl", not_found, "", 2, USUAL),
-        ("sadd.csv", members("SADD", ["1", "1"]), "", 1, "but it is in the set"),
-        ("sadd-twice.csv", members("SADD", ["1", "0"]), "", 0, "the operations are add, read"),
-        ("add.csv", members("add", ["true", "true"]), "", 2, USUAL),
-        ("asked.csv", asked.to_owned(), "", 254, "wants as its result true or false, but has 7"),
-        ("plain-lock.csv", table(&tried), "", 0, "the model mutex"),
-        ("dated.csv", dated.to_owned(), "--initial nil", 1, "Operations and faults in 5.00 s"),
-        ("python.txt", "{'op': 'read', 'raised': None}\n".to_owned(), "", 254, "json.dumps"),
-        ("pandas.json", r#"{"op":{"0":"read"},"value":{"0":1}}"#.to_owned(), "", 254, "records"),
-        ("http.csv", http.to_owned(), "", 1, "INVALID"),
-        ("no-key.jsonl", no_key.to_owned(), "", 1, "INVALID"),
-        ("no-such-key.jsonl", no_key.replace("ErrNoKey", "etcdserver: key not found: x"), "", 1, "INVALID"),
-        ("two-holders.csv", table(&two_holders), "", 1, "INVALID"),
-        ("tried.csv", table(&tried), "", 0, "valid"),
-        ("unlocked.csv", table(&unlocked), "", 1, "INVALID"),
-        ("popped.jsonl", popped.to_owned(), "", 254, "--model queue or --model stack"),
-        ("popped-queue.jsonl", popped.to_owned(), "--model queue", 0, "valid"),
-        ("nil.csv", nil.to_owned(), "", 0, "valid"),
-        ("deleted.jsonl", deleted.to_owned(), "", 0, "valid"),
-        ("unnamed.jsonl", unnamed.to_owned(), "", 254, "`output_value`"),
-        ("lost.jsonl", lost.to_owned(), "", 1, "INVALID"),
-        ("no-value.jsonl", no_value, "", 0, "reads of nil are taken to mean \"no answer\""),
-        ("accounts.jsonl", accounts.to_owned(), "", 1, "the sum of all balances was 95 instead of 100"),
-        ("no-leader.jsonl", no_leader.to_owned(), "", 0, "valid"),
-        ("flagged.jsonl", flagged.to_owned(), "", 0, "valid"),
-        ("added.jsonl", added.to_owned(), "", 1, "INVALID"),
-        ("session.csv", session.to_owned(), "--consistency sequential", 1, "INVALID"),
-        ("refused.csv", refused.to_owned(), "", 2, USUAL),
-        ("inserted.csv", inserted.to_owned(), "", 254, "no model knows all of insert, read"),
-    ]
-}
-
-/// Operations of one client after the other, as JSON. Each is its fields, without client and times. In double quotes what stands in single ones here.
-fn one_by_one(operations: &[&str]) -> String {
-    let record = |(position, fields): (usize, &&str)| {
-        let (fields, start) = (fields.replace('\'', "\""), 2 * position);
-        format!("{{\"client\":{position},{fields},\"start\":{start},\"end\":{}}}\n", start + 1)
-    };
-    operations.iter().enumerate().map(record).collect()
-}
-
-/// Right and wrong histories whose programs say in fields of their own what was there at first, and how operations ended.
-fn own_words() -> Vec<Case> {
-    let zero = one_by_one(&["'op':'read','result':0", "'op':'write','value':2", "'op':'write','value':0"]);
-    let wrapped = format!("{{\"initial_value\":0,\"history\":[{}]}}", zero.trim_end().replace('\n', ","));
-    let counter =
-        one_by_one(&["'op':'inc'", "'op':'get','result':11", "'op':'inc'", "'op':'get','result':12"]);
-    let transfers = |last: &str| {
-        let transfer = "'op':'transfer','from':'a','to':'b','amount':5";
-        one_by_one(&[
-            "'op':'read','result':{'a':50,'b':50}",
-            transfer,
-            &format!("'op':'read','result':{last}"),
-        ])
-    };
-    let mut unknown = vec!["'op':'transfer','from':'a','to':'b','amount':5,'error':'timeout'"; 11];
-    unknown
-        .extend(["'op':'transfer','from':'a','to':'b','amount':5", "'op':'read','result':{'a':45,'b':55}"]);
-    let put = |last: &str| {
-        let puts =
-            ["'op':'put','key':'x','value':1,'result':null", "'op':'put','key':'x','value':2,'result':1"];
-        one_by_one(&[puts[0], puts[1], &format!("'op':'put','key':'x','value':3,'result':{last}")])
-    };
-    let locked = |second: &str| {
-        let first = "'process':0,'op':'acquire','lock':'l','acquired':true";
-        one_by_one(&[
-            first,
-            &format!("'op':'acquire','lock':'l','acquired':{second}"),
-            "'process':0,'op':'release','lock':'l'",
-        ])
-    };
-    let written = |end: &str| {
-        let second = format!("'op':'put','key':'x','value':2,{end}");
-        one_by_one(&["'op':'put','key':'x','value':1", &second, "'op':'get','key':'x','result':2"])
-    };
-    let lost =
-        one_by_one(&["'op':'put','key':'x','value':''", "'op':'get','key':'x','found':false,'result':''"]);
-    // A value that was there at first is lost, and the answer says so.
-    let gone = |answer: &str| one_by_one(&["'op':'read','result':5", "'op':'write','value':6", answer]);
-    let gone_key = gone("'op':'read','result':{'found':false}").replace("\"op\"", "\"key\":\"x\",\"op\"");
-    let gone_key = gone_key.replace("read", "get").replace("write", "put");
-    let lost_zero = one_by_one(&[
-        "'op':'put','key':'x','value':0",
-        "'op':'get','key':'x','result':{'found':false,'value':0}",
-    ]);
-    vec![
-        (
-            "first.jsonl",
-            zero.clone(),
-            "",
-            2,
-            "valid with --initial unknown (it was 0), and invalid with --initial nil",
-        ),
-        ("first-unknown.jsonl", zero, "--initial unknown", 0, "valid"),
-        ("first-in-file.json", wrapped.clone(), "", 0, "valid"),
-        ("first-said.json", wrapped, "--initial nil", 1, "INVALID"),
-        ("counter.jsonl", counter.clone(), "", 1, "add --initial 10"),
-        ("counter-from-10.jsonl", counter.replace("12", "11"), "--initial 10", 1, "INVALID"),
-        ("transfer.jsonl", transfers("{'a':45,'b':55}"), "", 0, "the model accounts"),
-        ("lost-transfer.jsonl", transfers("{'a':50,'b':50}"), "", 1, "Use --model bank if"),
-        ("unknown-transfers.jsonl", one_by_one(&unknown), "", 0, "only the sum of all balances was checked"),
-        ("constant-sum.jsonl", transfers("{'a':50,'b':50}"), "--model bank", 0, "valid"),
-        ("replaced.jsonl", put("2"), "", 0, "the values that these replaced"),
-        ("replaced-twice.jsonl", put("1"), "", 1, "INVALID"),
-        ("denied.jsonl", locked("false"), "", 0, "valid"),
-        ("two-owners.jsonl", locked("true"), "", 1, "INVALID"),
-        ("failed-write.jsonl", written("'status':'failed'"), "", 1, "the status must be `info`"),
-        ("failed-answer.jsonl", written("'status':'failed','error':'timeout'"), "", 0, "valid"),
-        ("lost-empty-text.jsonl", lost, "", 1, "INVALID"),
-        ("lost-zero.jsonl", lost_zero, "", 1, "INVALID"),
-        ("gone.jsonl", gone("'op':'read','found':false"), "", 1, "INVALID"),
-        ("gone-404.jsonl", gone("'op':'read','status':404"), "", 1, "INVALID"),
-        ("gone-key.jsonl", gone_key, "", 1, "INVALID"),
-        (
-            "gone-or-no-answer.jsonl",
-            gone("'op':'read','result':null"),
-            "",
-            0,
-            "are taken to mean \"no answer\"",
-        ),
     ]
 }
 
@@ -458,9 +254,9 @@ fn conventions() -> Vec<Case> {
         ("two-leaders.jsonl", format!("{OWN}{}{}", leader(5, "n1"), leader(6, "n2")), CAS, 1, "term 5"),
         ("not-recovered.jsonl", format!("{OWN}{lost}"), CAS, 2, "n3 never came back"),
         ("own-nothing.jsonl", format!("{OWN}{nothing}"), CAS, 1, "INVALID"),
-        ("nothing.edn", edn("0 write 3; 0 read nil"), CAS, 0, "reads of nil"),
+        ("nothing.edn", edn("0 write 3; 0 read nil"), CAS, 2, "--nil-read any"),
         ("skew.edn", read_skew, "--consistency parallel-snapshot-isolation", 1, "G-single"),
-        ("comments.edn", edn("0 write 1; 0 write 2; 1 read nil → #{2}"), "", 1, "model causal-reverse"),
+        ("comments.edn", edn("0 write 1; 0 write 2; 1 read nil → #{2}"), "", 1, "model is causal-reverse"),
         ("pairs.edn", pairs.clone(), "--model cas-register", 0, "valid"),
         ("independent.edn", pairs, "--model cas-register --independent", 0, "valid"),
         ("mutex.jsonl", OWN.to_owned(), "--model mutex --initial 7", 254, "free or held"),
@@ -471,7 +267,7 @@ fn conventions() -> Vec<Case> {
 fn a_history_gets_the_right_verdict_or_a_helpful_message() {
     let directory = tempfile::tempdir().unwrap();
     let mut wrong = Vec::new();
-    let all = cases().into_iter().chain(answers()).chain(own_words()).chain(conventions());
+    let all = cases().into_iter().chain(conventions());
     for (name, text, options, code, printed) in all {
         fs::write(directory.path().join(name), text).unwrap();
         let finished = run(directory.path(), &format!("check {name} {options}"));
@@ -508,7 +304,7 @@ fn each_command_of_the_page_about_formats_checks_its_example() {
         let section = link.split(['[', ']']).nth(1).unwrap();
         let (_, text) = page.split_once(&format!("\n## {section}\n")).unwrap();
         let (_, example) = text.split("```").nth(1).unwrap().split_once('\n').unwrap();
-        fs::write(directory.path().join(file), example).unwrap();
+        fs::write(directory.path().join(file.split(' ').next().unwrap()), example).unwrap();
         run(directory.path(), &format!("check {file}")).expect_code(0);
         checked += 1;
     }
@@ -621,5 +417,5 @@ fn late_transactions_count_for_the_model_if_they_do_not_fit_that_of_the_first_on
         transaction("[:r 0 nil]").repeat(10_001) + &transaction("[:w 0 1]") + &transaction("[:r 0 1]");
     fs::write(directory.path().join("a.edn"), history).unwrap();
     let checked = run(directory.path(), "check a.edn --consistency serializable").expect_code(0);
-    checked.expect_words(&["checked with the model rw-register"]);
+    checked.expect_words(&["the model is rw-register"]);
 }

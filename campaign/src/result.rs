@@ -190,7 +190,7 @@ pub fn first_violation(history: &History, verdict: &Verdict, level: Level) -> Op
 pub(crate) fn evidence(run_directory: &Path, violation: &str) -> Option<String> {
     let directory = RunDirectory::open(run_directory).ok()?;
     let verdict = directory.read_verdict().ok()?;
-    let history = read_history(directory.history(), ReadOptions::default()).ok()?.history;
+    let history = read_history(directory.history(), &ReadOptions::default()).ok()?.history;
     let run = RunDescription { history: from_here(directory.history()), ..RunDescription::default() };
     let inputs = Inputs { history: &history, verdict: &verdict, run: &run };
     let checker = violation.split('/').next();

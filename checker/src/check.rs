@@ -8,8 +8,8 @@ use thiserror::Error;
 
 use crate::budget::Budget;
 use crate::invariants::{
-    Available, FINAL_READS, FaultCoverage, FaultsOverlapped, LeasesLast, LocksExclude, NO_CRASHES,
-    NODE_INVARIANTS, ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED, RecordedFinding,
+    Available, FINAL_READS, FaultCoverage, FaultsOverlapped, LeasesLast, NO_CRASHES, NODE_INVARIANTS,
+    ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED, RecordedFinding,
 };
 use crate::linearizable::{Algorithm, FromInitial, Initial};
 use crate::model::ModelError;
@@ -38,15 +38,10 @@ pub struct Context<'a> {
     pub budget: Budget<'a>,
     /// Check every partition even if one is invalid already.
     pub all: bool,
-    /// Whether another program than Labrys wrote the history: models may then look for the conventions of that program
-    /// ([`crate::Model::adapted`]).
-    pub foreign: bool,
     /// Which search decides linearizability; the verdict is the same.
     pub algorithm: Algorithm,
     /// Whether a linearization of each valid partition is wanted ([`crate::verdict::PartitionVerdict::linearization`]).
     pub linearization: bool,
-    /// Whether the check only tries a state before the first operation: a violation that another one may explain is not put into words.
-    pub tries_initial: bool,
 }
 
 /// A history that cannot be checked as asked: exit code 254, not 1.
@@ -61,6 +56,9 @@ pub enum CheckError {
     /// A model or checker that is an external program failed. The message may have several lines.
     #[error("{0}")]
     Program(String),
+    /// An option, or a part of an operation, would be ignored or cannot be used. The message says how to fix it.
+    #[error("{0}")]
+    Usage(String),
     /// An event of the observer or the nemesis is not as the conventions say.
     #[error("event {event}: {f} of {process} wants {expected}, but has {found}")]
     Convention {
@@ -112,7 +110,6 @@ impl<'a> CheckConfig<'a> {
         let config = config.with(FromInitial { model: model.to_owned(), initial });
         Ok(match model {
             models::Lease::NAME => config.with(LeasesLast),
-            models::FencedRegister::NAME => config.with(LocksExclude),
             _ => config,
         })
     }
@@ -124,7 +121,7 @@ impl<'a> CheckConfig<'a> {
         self.with(Statistics).with_harness_checkers(history, faults_requested)
     }
 
-    fn with_harness_checkers(self, history: &History, faults_requested: bool) -> CheckConfig<'a> {
+    pub(crate) fn with_harness_checkers(self, history: &History, faults_requested: bool) -> CheckConfig<'a> {
         let config = self
             .with(RUN_COMPLETED)
             .with(ONE_LEADER_PER_TERM)
@@ -140,13 +137,13 @@ impl<'a> CheckConfig<'a> {
     /// The same without the checkers of what the system does not show: leaders, digests, and invariants of its own. Otherwise they would look as
     /// if they had been right.
     #[must_use]
-    pub fn that_can_tell(self, history: &History) -> CheckConfig<'a> {
+    pub(crate) fn that_can_tell(self, history: &History) -> CheckConfig<'a> {
         self.without_insides(|f| !history.named(Process::OBSERVER).any(|event| &*event.f == f))
     }
 
     /// The same without the checkers of what only some systems show of their nodes, also if this one does.
     #[must_use]
-    pub fn of_black_boxes(self) -> CheckConfig<'a> {
+    pub(crate) fn of_black_boxes(self) -> CheckConfig<'a> {
         self.without_insides(|_| true)
     }
 
@@ -161,7 +158,7 @@ impl<'a> CheckConfig<'a> {
     /// in a history: faults count as asked for if any was applied. What nothing in a history speaks of is not checked, so that it does not
     /// look as if it were right.
     #[must_use]
-    pub fn with_checkers_of_harness(self, history: &History) -> CheckConfig<'a> {
+    pub(crate) fn with_checkers_of_harness(self, history: &History) -> CheckConfig<'a> {
         let has_faults = !applied_faults(history).is_empty();
         let checked = match history.named(Process::OBSERVER).next() {
             Some(_) => self.with_harness_checkers(history, has_faults).that_can_tell(history),
@@ -188,13 +185,6 @@ impl<'a> CheckConfig<'a> {
     #[must_use]
     pub fn within(mut self, budget: Budget<'a>) -> CheckConfig<'a> {
         self.context.budget = budget;
-        self
-    }
-
-    /// The same for a history that another program wrote.
-    #[must_use]
-    pub fn of_another_program(mut self, foreign: bool) -> CheckConfig<'a> {
-        self.context.foreign = foreign;
         self
     }
 

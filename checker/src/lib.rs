@@ -3,10 +3,10 @@
 //! Pure: no I/O, no clock but the one handed in by [`Budget`], no randomness, no async. Everything that a checker
 //! reads is in the history and in its own configuration, so that any verdict can be recomputed from a run directory.
 //!
-//! The front door is [`check`]: it runs the checkers of a [`CheckConfig`] and combines what they say.
+//! [`spec::check`] chooses the checkers for a [`CheckSpec`] and runs them. [`check`] runs a list of checkers of your choice.
 //!
 //! ```
-//! use labrys_checker::{CheckConfig, check, verdict::Validity};
+//! use labrys_checker::{CheckSpec, Context, spec, verdict::Validity};
 //! use labrys_history::{Event, EventKind, History, Process, Value};
 //!
 //! let client = Process::Client(0);
@@ -17,7 +17,7 @@
 //!     event(2, EventKind::Invoke, "read", Value::Nil),
 //!     event(3, EventKind::Ok, "read", Value::Int(2)),
 //! ]);
-//! let verdict = check(&history, &CheckConfig::linearizable("register", None)?)?;
+//! let verdict = spec::check(&history, &CheckSpec::of_model("register"), &Context::default())?;
 //! assert_eq!(verdict.validity, Validity::Invalid);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
@@ -33,6 +33,7 @@
 
 mod budget;
 mod check;
+mod check_spec;
 pub mod class;
 pub mod delta;
 mod failure;
@@ -45,8 +46,10 @@ pub mod models;
 pub mod observer;
 mod persistent;
 mod polynomial;
+mod preexisting;
 pub mod removal;
 mod sort;
+pub mod spec;
 pub mod specifications;
 pub mod statistics;
 pub mod transactions;
@@ -54,6 +57,7 @@ pub mod verdict;
 
 pub use budget::Budget;
 pub use check::{CheckConfig, CheckError, Checker, Context, check, inside_of};
+pub use check_spec::CheckSpec;
 pub use class::{Class, Role};
 pub use linearizable::{Linearizable, online};
 pub use model::{Meaning, Model, ModelError};

@@ -67,19 +67,8 @@ pub trait Model: Send + Sync {
     /// The state before the first operation.
     fn init(&self) -> Self::State;
 
-    /// The same model as this history writes things down, where programs differ in that and the history shows it; `None` if
-    /// there is nothing to adapt. Asked once, before the first [`Model::meaning`], and only about histories of other programs
-    /// ([`crate::Context::foreign`]): Labrys says what it means.
-    fn adapted(&self, operations: &[Operation]) -> Option<Self>
-    where
-        Self: Sized,
-    {
-        let _ = operations;
-        None
-    }
-
     /// The same model with what it wants to know about the whole history that it is going to check: which parts it falls into;
-    /// `None` if there is nothing to know. Asked once about every history, after [`Model::adapted`] and before the first
+    /// `None` if there is nothing to know. Asked once about every history, before the first
     /// [`Model::meaning`].
     fn prepared(&self, operations: &[Operation]) -> Option<Self>
     where
@@ -87,11 +76,6 @@ pub trait Model: Send + Sync {
     {
         let _ = operations;
         None
-    }
-
-    /// The conventions by which it reads a history, by name, for the verdict: `failed-cas`: `compared unequal`.
-    fn conventions(&self) -> Vec<(&'static str, &'static str)> {
-        Vec::new()
     }
 
     /// What `operation` of a history means.

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::check_spec::CheckSpec;
+
 /// Whether a history is what it should be. Never a bool: `Unknown` is not `Valid`.
 ///
 /// The order is by gravity for a combination of checks: any `Invalid` outweighs all, any `Unknown` outweighs `Valid`.
@@ -32,6 +34,37 @@ pub struct Verdict {
     pub validity: Validity,
     /// One verdict per checker, in the order in which they were asked for.
     pub checks: Vec<CheckVerdict>,
+    /// The specification that this verdict answers, including the model that was detected and the reading that was used.
+    #[serde(default)]
+    pub spec: CheckSpec,
+    /// What the verdict assumes, one sentence each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assumptions: Vec<String>,
+    /// What was not checked, one sentence each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_checked: Vec<String>,
+    /// The plausible readings of the history, if they disagree. The verdict is then at best unknown.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readings: Vec<Reading>,
+}
+
+/// One way to settle what a history and its specification leave open, and the verdict that follows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reading {
+    /// The specification, with the open points settled.
+    pub spec: CheckSpec,
+    /// The verdict of the model's checkers.
+    pub validity: Validity,
+    /// Why it is invalid or unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The command that checks this reading alone.
+    pub command: String,
+}
+
+impl Reading {
+    /// The name of the check that reports that readings disagree.
+    pub const CHECKER: &str = "unambiguous";
 }
 
 impl Verdict {
@@ -47,6 +80,17 @@ impl Verdict {
             labrys_version: env!("CARGO_PKG_VERSION").to_owned(),
             validity,
             checks,
+            spec: CheckSpec::default(),
+            assumptions: Vec::new(),
+            not_checked: Vec::new(),
+            readings: Vec::new(),
+        }
+    }
+
+    /// Sets the commands of the readings. `files` is the history's path, quoted for a shell.
+    pub fn set_files(&mut self, files: &str) {
+        for reading in &mut self.readings {
+            reading.command = format!("labrys check {files} {}", reading.spec.arguments().join(" "));
         }
     }
 }
@@ -73,8 +117,9 @@ pub struct CheckVerdict {
 }
 
 impl CheckVerdict {
-    /// One of a whole history, without evidence.
-    pub(crate) fn new(
+    /// Creates a verdict on the whole history, without evidence.
+    #[must_use]
+    pub fn new(
         checker: &str,
         validity: Validity,
         reason: String,

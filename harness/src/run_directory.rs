@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use labrys_checker::CheckSpec;
 use labrys_checker::verdict::Verdict;
 use labrys_seed::Seed;
 
 use crate::config::{TestConfig, TestOptions};
+use crate::verdict::spec_of;
 
 const HINT: &str = "Give a run directory, e.g. labrys-runs/latest";
 
@@ -35,6 +37,8 @@ files! {
     config: "test.toml";
     /// The options of a series of simulated runs, stored with the first failure.
     campaign: "campaign.toml";
+    /// The specification of the check.
+    spec: "check.json";
     history: "history.jsonl";
     /// The faults that were injected.
     schedule: "schedule.jsonl";
@@ -123,9 +127,26 @@ impl RunDirectory {
         format!("{}-{}-{}T{}:{}:{}Z", &d[..4], &d[4..6], &d[6..], &t[..2], &t[2..4], &t[4..])
     }
 
-    /// Writes `test.toml`.
+    /// Writes `test.toml`, and `check.json`, so that even a killed run can be checked as intended.
     pub fn write_config(&self, config: &TestConfig) -> Result<()> {
+        self.write_spec(&spec_of(config)?)?;
         write_whole(&self.config(), config.to_toml().as_bytes())
+    }
+
+    fn write_spec(&self, spec: &CheckSpec) -> Result<()> {
+        write_whole(&self.spec(), (serde_json::to_string_pretty(spec)? + "\n").as_bytes())
+    }
+
+    /// Reads `check.json`.
+    pub fn read_spec(&self) -> Result<CheckSpec> {
+        let path = self.spec();
+        ensure!(
+            path.is_file(),
+            "{} is missing, so it is unknown what the run must satisfy. Copy the history elsewhere to check it by itself",
+            path.display()
+        );
+        let read = || -> Result<CheckSpec> { Ok(serde_json::from_slice(&std::fs::read(&path)?)?) };
+        read().with_context(|| path.display().to_string())
     }
 
     /// Writes `campaign.toml`.
@@ -138,8 +159,11 @@ impl RunDirectory {
         Ok(TestOptions::read(&self.config())?.resolve(Seed(0))?)
     }
 
-    /// Writes `verdict.json`.
+    /// Writes `verdict.json`, and the specification that it answers.
     pub fn write_verdict(&self, verdict: &Verdict) -> Result<()> {
+        if verdict.spec.run.is_some() {
+            self.write_spec(&verdict.spec)?;
+        }
         let mut text = serde_json::to_vec_pretty(verdict)?;
         text.push(b'\n');
         write_whole(&self.verdict(), &text)

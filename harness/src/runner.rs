@@ -563,7 +563,7 @@ async fn report_progress(
 
 /// Checks the history on disk. This also works for a run that was killed before its own check.
 pub fn check_recorded_run(config: &TestConfig, directory: &RunDirectory) -> Result<Verdict> {
-    let history = read_history(directory.history(), ReadOptions::default())?.history;
+    let history = read_history(directory.history(), &ReadOptions::default())?.history;
     let started = Instant::now();
     let clock = || started.elapsed();
     let budget = Budget::unlimited()

@@ -1,59 +1,66 @@
-//! [`check_run`]: from the history of a run and its description to the verdict, for real nodes and for the simulator.
+//! The specification of a run's check, and its verdict, for real nodes and for the simulator.
 
-use labrys_checker::linearizable::Initial;
-use labrys_checker::models::ModelChoiceError;
+use std::time::Duration;
+
+use labrys_checker::spec::{self, Availability, RunSpec};
 use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::sessions::{Guarantee, Sessions};
 use labrys_checker::verdict::Verdict;
-use labrys_checker::{Budget, CheckConfig, Isolation, check};
-use labrys_history::{History, Value};
+use labrys_checker::{Budget, CheckSpec, Context};
+use labrys_history::History;
 
 use crate::config::{Checks, TestConfig};
 use crate::faults::coverage;
 
-/// Checks the history of a run against the model of its workload, its limits on outages, and what every run must show: invariants of the
-/// nodes, recovery, final reads, and the effects of its faults. What the system does not show is not checked, nor what it need not show if nodes
-/// are to be black boxes.
+/// Checks the history of a run against [`spec_of`] its configuration.
 pub fn check_run(config: &TestConfig, history: &History, budget: Budget<'_>) -> anyhow::Result<Verdict> {
-    let model = labrys_workloads::entry(&config.workload)?.model;
-    let has_faults = config.has_faults()?;
-    let mut checkers = checkers_of(model, &config.consistency)?
-        .with_run_checkers(history, has_faults)
-        .that_can_tell(history)
-        .with_availability(config.availability())
-        .within(budget);
-    if config.checks == Checks::BlackBox {
-        checkers = checkers.of_black_boxes();
-    }
-    if has_faults {
-        checkers = checkers.with(coverage(config)?);
-    }
-    Ok(check(history, &checkers)?)
+    Ok(spec::check(history, &spec_of(config)?, &Context { budget, ..Context::default() })?)
 }
 
-/// The checkers of a workload with this model: isolation of transactions, guarantees of sessions, linearizability, or a specification. The first two
-/// are checked at the level `consistency`. If it is none of theirs, at their default.
-pub fn checkers_of<'a>(model: &str, consistency: &str) -> Result<CheckConfig<'a>, ModelChoiceError> {
-    if let Some(data) = DataModel::named(model) {
-        let level = Level::named(consistency).unwrap_or_default();
-        return Ok(CheckConfig::default().with(Isolation { level, ..Isolation::of(data) }));
-    }
-    if model == Sessions::NAME {
-        let guarantee = Guarantee::named(consistency).unwrap_or_default();
-        let sessions =
-            Sessions { model: "register".to_owned(), initial: Initial::Value(Value::Nil), guarantee };
-        return Ok(CheckConfig::default().with(sessions));
-    }
-    CheckConfig::linearizable(model, None)
+/// Returns what a run must satisfy: the model of its workload, its limits on outages, and the faults that must take effect.
+pub fn spec_of(config: &TestConfig) -> anyhow::Result<CheckSpec> {
+    let milliseconds = |duration: Duration| {
+        u64::try_from(duration.as_nanos().div_ceil(1_000_000)).ok().filter(|limit_ms| *limit_ms > 0)
+    };
+    let has_faults = config.has_faults()?;
+    let coverage = if has_faults { coverage(config)? } else { Default::default() };
+    Ok(CheckSpec {
+        availability: Availability {
+            max_outage_ms: milliseconds(config.max_outage),
+            max_outage_percent: Some(config.max_outage_percent).filter(|percent| *percent < 100),
+            max_recovery_ms: milliseconds(config.max_recovery),
+            min_success_percent: Some(config.min_success_percent).filter(|percent| *percent > 0),
+        },
+        run: Some(RunSpec {
+            has_faults,
+            is_black_box: config.checks == Checks::BlackBox,
+            planned_faults: coverage.planned,
+            required_faults: coverage.required,
+        }),
+        time_limit_ms: Some(milliseconds(config.check_time_limit).unwrap_or(0)),
+        ..spec_of_model(labrys_workloads::entry(&config.workload)?.model, &config.consistency)
+    })
+}
+
+/// Returns the specification for the model of a workload. Only transactions and sessions are checked at the level `consistency`; for
+/// other workloads, it only configures the clients.
+#[must_use]
+pub fn spec_of_model(model: &str, consistency: &str) -> CheckSpec {
+    let (model, level) = match model {
+        Sessions::NAME => ("register", Some(Guarantee::named(consistency).unwrap_or_default().name())),
+        _ => (model, DataModel::named(model).map(|_| Level::named(consistency).unwrap_or_default().name())),
+    };
+    CheckSpec { consistency: level.map(str::to_owned), ..CheckSpec::of_model(model) }
 }
 
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
+    use labrys_checker::Isolation;
     use labrys_checker::verdict::Validity;
-    use labrys_history::{Event, EventKind, Process, read_value};
+    use labrys_history::{Event, EventKind, Process, Value, read_value};
     use labrys_seed::Seed;
     use labrys_workloads::clients::in_memory::{Breakage, InMemory};
     use labrys_workloads::generator::phases;
@@ -63,19 +70,63 @@ mod tests {
     use super::*;
     use crate::config::TestOptions;
 
-    /// The verdict on a run of a workload against a map in memory that does this wrong.
+    const TIME_LIMIT_NS: u64 = 2_000_000_000;
+
+    /// Returns the verdict on a run of a workload against an in-memory map with this bug.
     fn verdict(name: &str, breakage: Breakage) -> Verdict {
+        run(name, breakage, |_| false).0
+    }
+
+    /// Runs a workload against a map that is emptied before each operation whose number `forgets` selects. Returns the verdict and
+    /// the number of operations.
+    fn run(name: &str, breakage: Breakage, forgets: impl Fn(usize) -> bool + 'static) -> (Verdict, usize) {
         let text = format!("workload = '{name}'\nnemesis = ['none']\ntime-limit = '2s'\nkey-count = 2");
         let options = TestOptions::parse(&text, Path::new("test.toml")).expect("options");
         let config = options.resolve(Seed(1)).expect("a configuration");
         let Workload { generator, final_generator } =
             labrys_workloads::build(name, &config.workload_options()).expect("a workload");
-        let map = InMemory::new(breakage);
-        let simulated = Simulation::new(config.threads())
-            .reply(move |invocation| Reply { latency_ns: 1_000_000, outcome: map.perform(&invocation.op) })
-            .run(phases(std::iter::once(generator).chain(final_generator).collect()));
-        let history = History::new(simulated.events).expect("a history");
-        check_run(&config, &history, Budget::unlimited()).expect("the model fits")
+        let (mut map, mut number) = (InMemory::new(breakage), 0);
+        let simulation = Simulation::new(config.threads()).reply(move |invocation| {
+            number += 1;
+            if forgets(number) {
+                map = InMemory::new(breakage);
+            }
+            Reply { latency_ns: 1_000_000, outcome: map.perform(&invocation.op) }
+        });
+        let mut events =
+            simulation.run(phases(std::iter::once(generator).chain(final_generator).collect())).events;
+        // As in a real run, the final reads follow the recovery.
+        let final_reads = events.partition_point(|event| event.time_ns < TIME_LIMIT_NS);
+        for (position, f, value) in
+            [(events.len(), "run-ended", "nil"), (final_reads, "recovery", "{:recovered true}")]
+        {
+            let (time_ns, value) = (events[position - 1].time_ns, read_value(value).expect("EDN"));
+            events.insert(position, Event::new(0, time_ns, Process::observer(), EventKind::Info, f, value));
+        }
+        (0..).zip(&mut events).for_each(|(index, event)| event.index = index);
+        let history = History::new(events).expect("a history");
+        (
+            check_run(&config, &history, Budget::unlimited()).expect("the model fits"),
+            history.operations().len(),
+        )
+    }
+
+    #[test]
+    fn a_system_that_stores_nothing_fails_every_workload() {
+        let passed = WORKLOADS
+            .iter()
+            .filter(|row| run(row.name, Breakage::None, |_| true).0.validity == Validity::Valid);
+        assert_eq!(passed.map(|row| row.name).collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn a_system_that_forgets_everything_halfway_fails_every_workload() {
+        let passed = WORKLOADS.iter().filter(|row| {
+            let (_, operations) = run(row.name, Breakage::None, |_| false);
+            run(row.name, Breakage::None, move |number| number == operations / 2).0.validity
+                != Validity::Invalid
+        });
+        assert_eq!(passed.map(|row| row.name).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]
@@ -121,8 +172,12 @@ mod tests {
         for (guarantee, expected) in
             [("monotonic-reads", Validity::Valid), ("read-your-writes", Validity::Invalid)]
         {
-            let config = checkers_of("session-guarantees", guarantee).expect("a model");
-            assert_eq!(check(&history, &config).expect("registers").validity, expected, "{guarantee}");
+            let spec = spec_of_model("session-guarantees", guarantee);
+            assert_eq!(
+                spec::check(&history, &spec, &Context::default()).expect("registers").validity,
+                expected,
+                "{guarantee}"
+            );
         }
     }
 
@@ -146,8 +201,9 @@ mod tests {
                 events.push(Event::new(index, index, Process::Client(process), kind, "txn", steps));
             }
         }
-        let config = checkers_of("rw-register", Level::default().name()).expect("a model");
-        let verdict = check(&History::new(events).expect("a history"), &config).expect("transactions");
+        let spec = CheckSpec::of_model("rw-register");
+        let verdict = spec::check(&History::new(events).expect("a history"), &spec, &Context::default())
+            .expect("transactions");
         assert_eq!(verdict.validity, Validity::Invalid);
     }
 }

@@ -67,7 +67,7 @@ fn is_chosen(name: &str) -> bool {
 
 fn read(text: &[u8], format: Format) -> History {
     let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
-    read_bytes(text, "bench", options).expect("it was written by us").history
+    read_bytes(text, "bench", &options).expect("it was written by us").history
 }
 
 /// The history in that format; those that Labrys only reads are made here.

@@ -5,7 +5,27 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::names::Names;
 use crate::{Text, Value};
+
+/// Placeholder for an index or a time that a file does not give.
+pub(crate) const MISSING: u64 = u64::MAX;
+
+/// Returns a non-negative integer that fits in 64 bits.
+pub(crate) fn unsigned(value: &Value) -> Option<u64> {
+    match value {
+        Value::BigInt(digits) => digits.parse().ok(),
+        _ => u64::try_from(value.as_int()?).ok(),
+    }
+}
+
+/// Returns the process with this number or name.
+pub(crate) fn process(value: &Value, names: &Names) -> Option<Process> {
+    match value.as_text() {
+        Some(name) => Some(Process::called(name, |name| names.intern(name))),
+        None => unsigned(value).map(Process::Client),
+    }
+}
 
 /// The process that an event belongs to: a client of the system, unless its name is [`Process::NEMESIS`] or [`Process::OBSERVER`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -153,6 +173,26 @@ impl Event {
     #[must_use]
     pub fn extra(&self) -> &[(Text, Value)] {
         self.details.extra()
+    }
+
+    /// Returns whether this is one of the events with which Labrys begins or ends the history of a run.
+    #[must_use]
+    pub fn marks_run(&self) -> bool {
+        let is_observer = matches!(&self.process, Process::Named(name) if &**name == Process::OBSERVER);
+        is_observer
+            && self.kind == EventKind::Info
+            && matches!(&*self.f, "run-started" | "leader" | "run-ended")
+    }
+
+    /// Returns the extra field `name`.
+    #[must_use]
+    pub fn field(&self, name: &str) -> Option<&Value> {
+        self.extra().iter().find(|(field, _)| &**field == name).map(|(_, value)| value)
+    }
+
+    pub(crate) fn add_extra(&mut self, name: &str, value: Value) {
+        let extra = self.extra().iter().cloned().chain([(name.into(), value)]).collect();
+        self.details = Details::new(self.error().cloned(), extra);
     }
 
     /// The same with this error.

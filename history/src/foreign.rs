@@ -1,7 +1,7 @@
 //! Events as other programs write them, with fields that may be missing.
 
-use crate::adapt::split_key;
-use crate::order::NOT_SAID;
+use crate::event::MISSING;
+use crate::normalize::split_key;
 use crate::times::Time;
 use crate::{Details, Event, EventKind, Process, Text, Value};
 
@@ -24,7 +24,7 @@ pub(crate) struct ForeignEvent {
 }
 
 impl ForeignEvent {
-    /// The event as ours. What the file does not say of index and time is [`NOT_SAID`]; a missing process is the client 0. A fraction has
+    /// The event as ours. What the file does not say of index and time is [`MISSING`]; a missing process is the client 0. A fraction has
     /// no nanoseconds before the unit of the file is known.
     ///
     /// # Errors
@@ -32,10 +32,10 @@ impl ForeignEvent {
     pub(crate) fn event(self) -> Result<Event, String> {
         let kind = self.kind.ok_or("expected a field :type, one of :invoke, :ok, :fail and :info")?;
         let mut event = Event {
-            index: self.index.unwrap_or(NOT_SAID),
+            index: self.index.unwrap_or(MISSING),
             time_ns: match self.time {
                 Some(Time::Whole(number)) => number,
-                _ => NOT_SAID,
+                _ => MISSING,
             },
             process: self.process.unwrap_or(Process::Client(0)),
             kind,

@@ -2,16 +2,25 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::names::{FOUND, is_one_of};
 use crate::validate::Validator;
-use crate::{Event, EventKind, OrderBy, Problem, Process, Text, Value};
+use crate::{Event, EventKind, OrderBy, Problem, Process, Source, Text, Value};
 
 /// A validated list of events, in the order in which they happened.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct History {
     events: Vec<Event>,
     order_by: OrderBy,
+    source: Source,
 }
+
+/// Histories are equal regardless of their source.
+impl PartialEq for History {
+    fn eq(&self, other: &History) -> bool {
+        self.order_by == other.order_by && self.events == other.events
+    }
+}
+
+impl Eq for History {}
 
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,18 +138,10 @@ impl<'h> Operation<'h> {
         &self.invocation.value
     }
 
-    /// Whether the answer was that nothing is there: the completion says `"found": false`. Without that, a read of nil can also be one without an
-    /// answer.
-    #[must_use]
-    pub fn found_nothing(&self) -> bool {
-        let says_no = |(name, value): &(Text, Value)| *value == Value::Bool(false) && is_one_of(name, FOUND);
-        self.completion.is_some_and(|event| event.extra().iter().any(says_no))
-    }
-
     /// The field of its completion with this name, among those that have no meaning of their own.
     #[must_use]
     pub fn completion_field(&self, name: &str) -> Option<&'h Value> {
-        self.completion?.extra().iter().find(|(field, _)| &**field == name).map(|(_, value)| value)
+        self.completion?.field(name)
     }
 
     /// Returns the further fields of the invocation, e.g. the condition of a write.
@@ -215,7 +216,23 @@ impl History {
     /// of a reader that has validated them.
     #[must_use]
     pub fn from_validated(events: Vec<Event>) -> History {
-        History { events, order_by: OrderBy::Record }
+        History { events, ..History::default() }
+    }
+
+    /// Returns a history with the same order and source, but with `events`, which must keep the invariants.
+    #[must_use]
+    pub fn with_events(&self, events: Vec<Event>) -> History {
+        History { events, order_by: self.order_by, source: self.source.clone() }
+    }
+
+    pub(crate) fn with_source(self, source: Source) -> History {
+        History { source, ..self }
+    }
+
+    /// Returns the facts about the history's file that affect its verdict.
+    #[must_use]
+    pub fn source(&self) -> &Source {
+        &self.source
     }
 
     /// The same history, in which not the order of the events but that of their times says which operation came first: operations of
@@ -231,7 +248,7 @@ impl History {
     pub fn timed_from_start(mut self) -> History {
         const DAY_NS: u64 = 86_400_000_000_000;
         let start_ns = self.events.first().map_or(0, |event| event.time_ns);
-        if start_ns >= DAY_NS {
+        if start_ns >= DAY_NS && !self.source.is_order_ambiguous {
             self.events.iter_mut().for_each(|event| event.time_ns -= start_ns);
         }
         self

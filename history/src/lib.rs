@@ -14,44 +14,49 @@
 
 #![warn(missing_docs)]
 
-mod adapt;
-mod clients;
 mod clock;
 mod detect;
-mod doubt;
+mod diagnostic;
+mod drain;
 mod edn;
 mod event;
 mod foreign;
 mod formats;
+mod functions;
 mod history;
 mod items;
 mod json;
-mod marks;
 mod names;
+mod normalize;
+mod options;
 mod order;
 mod parts;
 mod read;
 mod record;
 mod recorder;
-mod remark;
+mod source;
 mod times;
 mod unpack;
 mod validate;
 mod value;
 mod write;
 
-/// A string that never changes, one word long: a [`Value`] is two. To clone it, whatever its length, is to count one more who holds it.
+/// An immutable, reference-counted string of one word.
 pub use arcstr::ArcStr as Text;
 pub use clock::{Clock, ManualClock, MonotonicClock};
 pub use edn::with_keywords;
 pub use event::{Details, Draft, Event, EventKind, Process};
 pub use formats::Format;
+pub use functions::{FUNCTIONS, Step, is_read};
 pub use history::{Completion, History, Operation};
 pub use items::Items;
+pub use normalize::FOUND;
+pub use options::{Outcome, ReadOptions, argument, code};
 pub use order::OrderBy;
-pub use read::{Location, ReadError, ReadOptions, ReadReport, Warning, read_bytes, read_history, read_value};
-pub use record::names_of_fields;
+pub use read::{Location, ReadError, ReadReport, Warning, read_bytes, read_history, read_joined, read_value};
+pub use record::{field_names, is_field_name};
 pub use recorder::{RecordError, Recorder, Sink};
+pub use source::Source;
 pub use validate::Problem;
 pub use value::{MAX_DEPTH, Value};
 pub use write::{WriteError, write_edn, write_history, write_json_lines};

@@ -7,7 +7,7 @@
 use memchr::memmem;
 use rayon::iter::{IndexedParallelIterator, IntoParallelIterator, ParallelIterator};
 
-use crate::remark::Remark;
+use crate::diagnostic::Diagnostic;
 
 /// About how long a part of a text is that one thread reads: long enough that it is busy for a while, short enough that all threads are until
 /// the end.
@@ -21,7 +21,7 @@ pub(crate) struct Part<T> {
     /// The items that begin in it, each with the place where it does.
     items: Vec<(usize, T)>,
     /// Where the next item begins, if there is one.
-    next: Result<Option<usize>, Remark>,
+    next: Result<Option<usize>, Diagnostic>,
 }
 
 impl<T> Part<T> {
@@ -30,8 +30,8 @@ impl<T> Part<T> {
     pub(crate) fn read<S>(
         mut source: S,
         end: usize,
-        find_next: impl Fn(&mut S) -> Result<Option<usize>, Remark>,
-        read: impl Fn(&mut S) -> Result<T, Remark>,
+        find_next: impl Fn(&mut S) -> Result<Option<usize>, Diagnostic>,
+        read: impl Fn(&mut S) -> Result<T, Diagnostic>,
     ) -> Part<T> {
         let mut items = Vec::new();
         let next = loop {
@@ -63,7 +63,7 @@ pub(crate) fn read_items<T: Send>(
     offset: usize,
     starts: Vec<usize>,
     read: impl Fn(usize, usize) -> Part<T> + Sync,
-) -> impl Iterator<Item = Result<(usize, T), Remark>> {
+) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
     let (mut next, mut starts) = (Some(offset), starts.into_iter());
     let parts = std::iter::from_fn(move || {
         let first = next.take()?;

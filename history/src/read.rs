@@ -1,66 +1,59 @@
-//! Reading a history file of any known format into a validated [`History`].
+//! Reads a file of any format into a validated [`History`].
 //!
-//! The whole text is in memory while it is read, the events are made one by one: no tree of the file is built. Linear in
-//! the length of the text.
-//!
-//! Files are read as they are meant, whoever wrote them: `docs/formats.md` has what is filled in, and [`crate::OrderBy`] what becomes of times
-//! that step back.
+//! Everything in the input is used, known to be metadata, or ignored by the user's option. Otherwise reading fails. `docs/formats.md` has
+//! the rules. The whole text is in memory, but no syntax tree is built. Linear in the length of the text, unless events must be sorted.
 
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::io::Read as _;
+use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use memchr::{memchr_iter, memrchr};
+use rustc_hash::FxHashMap;
 use thiserror::Error;
 
-use crate::detect::{detect, history_in};
+use crate::detect::{detect, start_of_content, wrapper};
+use crate::diagnostic::{Diagnostic, visible};
 use crate::edn::Parser;
+use crate::event::MISSING;
 use crate::foreign::ForeignEvent;
-use crate::json::too_deep;
-use crate::marks::take_marks;
-use crate::order::{Gathered, NOT_SAID};
-use crate::record::{Said, in_order, understand_results, unify_forms, warnings_of_unused};
-use crate::remark::{Remark, Tally};
-use crate::times::{Scale, Time};
-use crate::unpack::unpacked;
+use crate::json::{parse_value, too_deep, with_exact_integers};
+use crate::options::is_same_name;
+use crate::order::{ORIGINAL_TIME, RawEvents};
+use crate::record::{Content, Interpreted, Interval, Note, Overlap, proposal, to_events};
+use crate::times::Time;
+use crate::unpack::{UnpackError, unpack};
 use crate::validate::Validator;
-use crate::{EventKind, Format, History, MAX_DEPTH, OrderBy, Problem, Value, adapt};
+use crate::{
+    Event, Format, History, MAX_DEPTH, OrderBy, Problem, Process, ReadOptions, Source, Text, Value, drain,
+    functions, normalize,
+};
 
-/// How a file is to be read.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ReadOptions {
-    /// Its format; found out from its content if not given.
-    pub format: Option<Format>,
-    /// Whether the values are `[key value]` with independent keys (Jepsen's `independent` workloads); found out from the values if not
-    /// given. If they are to be, an invocation whose value is not a pair is an error.
-    pub independent: Option<bool>,
-    /// What says which operation came first; found out from the file if not given.
-    pub order_by: Option<OrderBy>,
-}
+/// Peak memory per byte of text: the text itself, its events and their values.
+const MEMORY_PER_TEXT_BYTE: usize = 4;
 
-/// A history, and what was noticed while it was read.
+/// Maximum number of options in a proposal.
+const PROPOSALS_SHOWN: usize = 30;
+
+/// Extra fields of Labrys's own format that are metadata, or that a checker reads.
+const KNOWN_EXTRAS: [&str; 4] = [normalize::NODE, normalize::FOUND, ORIGINAL_TIME, "transaction-order"];
+
+/// A history and the warnings from reading it.
 #[derive(Clone, Debug)]
 pub struct ReadReport {
-    /// The history.
+    /// The history. Its [`Source`] has the facts that affect a verdict.
     pub history: History,
-    /// What was there before the first operation, if the file says it.
-    pub initial: Option<Value>,
-    /// What was repaired, dropped or skipped; nothing that was read without a doubt is in here.
+    /// Problems that did not prevent reading.
     pub warnings: Vec<Warning>,
     /// The format of the file.
     pub format: Format,
-    /// Events whose time the file does not say, for which their position stands.
-    pub untimed: u64,
-    /// Whether another program than Labrys recorded the history: it is in another format, or not each event has an index. A converted file says it.
-    pub is_foreign: bool,
-    /// The first operation without a function, in words: no model can check it.
-    pub unnamed: Option<Warning>,
-    /// Whether line `index + 1` of the file is the event with that index, for all events.
+    /// Whether every event is on line `index + 1`.
     pub lines_are_events: bool,
 }
 
-/// A place in a file.
+/// A position in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
     /// The file.
@@ -77,12 +70,12 @@ impl fmt::Display for Location {
     }
 }
 
-/// Something that a user should know about a file that could be read.
+/// A problem in a file that could still be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// Where, or where first.
+    /// Its first occurrence.
     pub location: Location,
-    /// What.
+    /// The message.
     pub message: String,
 }
 
@@ -94,103 +87,82 @@ impl fmt::Display for Warning {
 
 /// Why a file could not be read.
 #[derive(Debug, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ReadError {
-    /// The operating system does not give it to us.
+    /// An I/O error.
     #[error("cannot read {}: {source}", file.display())]
-    Io {
-        /// The file.
-        file: PathBuf,
-        /// The system's reason.
-        source: std::io::Error,
-    },
-    /// Its content is of no known format.
+    Io { file: PathBuf, source: std::io::Error },
+    /// The content is in no known format.
     #[error("{}: {message}; the formats are {}", file.display(), Format::names(Format::ALL))]
-    UnknownFormat {
-        /// The file.
-        file: PathBuf,
-        /// What it looks like.
-        message: String,
-    },
-    /// It is not what its format demands there.
+    UnknownFormat { file: PathBuf, message: String },
+    /// Reading would exceed [`ReadOptions::memory_limit_bytes`].
+    #[error("{}: reading it needs more than the memory limit of {} MiB. Raise --memory-limit", file.display(), limit_bytes.div_ceil(1 << 20))]
+    TooLarge { file: PathBuf, limit_bytes: usize },
+    /// The content violates its format.
     #[error("{location}: {message}")]
-    Malformed {
-        /// Where.
-        location: Location,
-        /// What was expected, and perhaps what was found.
-        message: String,
-    },
-    /// An event that cannot follow the events before it.
+    Malformed { location: Location, message: String },
+    /// The file has fields or outcomes whose meaning is unknown. `options` is a proposal for the user to review.
+    #[error(
+        "{location}: expected standard fields and outcomes, found others. Labrys does not guess what they mean.\n\
+         Review these options, correct them, and add them (see `labrys check --help`; UNIT is ns, us, ms or s):\n  {}",
+        options.join(" ")
+    )]
+    Unmapped { location: Location, options: Vec<String> },
+    /// An event cannot follow the events before it.
     #[error("{location}: {problem}")]
-    Inconsistent {
-        /// Where the event begins.
-        location: Location,
-        /// Why not.
-        problem: Problem,
-    },
+    Inconsistent { location: Location, problem: Problem },
 }
 
-/// Reads the history file `path`, which may be compressed; `-` is the standard input.
-pub fn read_history(path: impl AsRef<Path>, options: ReadOptions) -> Result<ReadReport, ReadError> {
-    let mut path = path.as_ref();
-    let read = if path == Path::new("-") {
-        path = Path::new("standard input");
-        let mut text = Vec::new();
-        std::io::stdin().lock().read_to_end(&mut text).map(|_| text)
-    } else {
-        std::fs::read(path)
-    };
-    let text = read.map_err(|source| ReadError::Io { file: path.to_owned(), source })?;
-    read_bytes(&text, path, options)
+/// Reads the history at `path`, which may be compressed. `-` is standard input.
+///
+/// # Errors
+/// See [`ReadError`].
+pub fn read_history(path: impl AsRef<Path>, options: &ReadOptions) -> Result<ReadReport, ReadError> {
+    read_joined(&[path.as_ref()], options)
 }
 
-/// Reads a history from memory, which may be compressed; messages call it `file`.
-pub fn read_bytes(
-    text: &[u8],
-    file: impl AsRef<Path>,
-    options: ReadOptions,
-) -> Result<ReadReport, ReadError> {
-    let file = file.as_ref();
-    let text = &*unpacked(text).map_err(|message| ReadError::Malformed {
-        location: Location { file: file.to_owned(), line: 1, column: 1 },
-        message,
-    })?;
-    let (range, initial) = history_in(text);
-    let format = match options.format {
-        Some(format) => format,
-        None => detect(&text[range.clone()], file)
-            .map_err(|message| ReadError::UnknownFormat { file: file.to_owned(), message })?,
-    };
-    let (gathered, warnings) = (Gathered::default(), Vec::new());
-    let mut reader = Reader { file, text, range, format, options, gathered, is_ours: false, warnings };
-    let order_by = format.read(&mut reader)?;
-    let [by_labrys, by_time, initial_before] = take_marks(&mut reader.gathered.events);
-    reader.is_ours |= [&by_labrys, &by_time, &initial_before].into_iter().any(Option::is_some);
-    let events = &reader.gathered.events;
-    let untimed = events.iter().filter(|event| event.time_ns == NOT_SAID).count() as u64;
-    let is_foreign = match by_labrys {
-        Some(by_labrys) => by_labrys != Value::Bool(true),
-        None => format != Format::JsonLines || events.iter().any(|event| event.index == NOT_SAID),
-    };
-    let order_by = match order_by {
-        Some(order_by) => order_by,
-        None => reader.arrange()?,
-    };
-    let order_by = if by_time.is_some() { options.order_by.unwrap_or(OrderBy::Time) } else { order_by };
-    if is_foreign && !reader.is_ours {
-        let is_of_jepsen = matches!(format, Format::Edn | Format::JepsenLog);
-        let unclear = understand_results(&mut reader.gathered, is_of_jepsen);
-        reader.remark(unclear);
+/// Reads files of one format as the parts of one history, such as the logs of its clients or rotated logs.
+///
+/// # Errors
+/// See [`ReadError`].
+pub fn read_joined(paths: &[&Path], options: &ReadOptions) -> Result<ReadReport, ReadError> {
+    let mut input = Input::default();
+    for path in paths {
+        let is_stdin = *path == Path::new("-");
+        let file = if is_stdin { Path::new("standard input") } else { path };
+        let load = || {
+            let source: Box<dyn Read> =
+                if is_stdin { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
+            let mut bytes = Vec::new();
+            source
+                .take((input.room_bytes(options) as u64).saturating_add(1))
+                .read_to_end(&mut bytes)
+                .map(|_| bytes)
+        };
+        let bytes = load().map_err(|source| ReadError::Io { file: file.to_owned(), source })?;
+        input.append(bytes.into(), file, options)?;
     }
-    let drains = adapt::expand_drains(&mut reader.gathered);
-    reader.remark(drains);
-    let unnamed = reader.unnamed();
-    let lines_are_events = reader.lines_are_events();
-    let history = reader.history()?.ordered_by(order_by);
-    let (warnings, initial) = (reader.warnings, initial.or(initial_before));
-    Ok(ReadReport { history, initial, warnings, format, untimed, is_foreign, unnamed, lines_are_events })
+    input.read(options)
 }
 
-/// Reads one EDN value, as a user writes it on a command line: `nil`, `0`, `{:x 0 :y 0}`.
+/// Reads a history from memory, which may be compressed. Messages call it `file`.
+///
+/// # Errors
+/// See [`ReadError`].
+pub fn read_bytes(
+    bytes: &[u8],
+    file: impl AsRef<Path>,
+    options: &ReadOptions,
+) -> Result<ReadReport, ReadError> {
+    let mut input = Input::default();
+    input.append(bytes.into(), file.as_ref(), options)?;
+    input.read(options)
+}
+
+/// Parses one EDN value, as on a command line: `nil`, `0`, `{:x 0 :y 0}`.
+///
+/// # Errors
+/// Returns what was expected.
 pub fn read_value(text: &str) -> Result<Value, String> {
     let mut parser = Parser::new(text, 0);
     let value = parser.value(MAX_DEPTH).map_err(|error| error.message)?;
@@ -200,266 +172,363 @@ pub fn read_value(text: &str) -> Result<Value, String> {
     }
 }
 
-/// A file that is being read. The format fills `gathered`.
-pub(crate) struct Reader<'a> {
-    file: &'a Path,
-    pub(crate) text: &'a [u8],
-    /// Where in the text the history stands.
-    pub(crate) range: Range<usize>,
-    format: Format,
-    pub(crate) options: ReadOptions,
-    pub(crate) gathered: Gathered,
-    /// Whether Labrys wrote the file, whoever recorded the history. Its results need no translation.
-    pub(crate) is_ours: bool,
-    warnings: Vec<Warning>,
+/// The decompressed files, concatenated, so that an offset identifies a position in any of them.
+#[derive(Default)]
+struct Input<'a> {
+    text: Cow<'a, [u8]>,
+    files: Vec<(PathBuf, Range<usize>)>,
 }
 
-/// What a reader of a format says of the order: [`None`] if that is to be found out from the events.
-pub(crate) type Order = Result<Option<OrderBy>, ReadError>;
+impl<'a> Input<'a> {
+    /// Returns how much more text fits in the memory limit.
+    fn room_bytes(&self, options: &ReadOptions) -> usize {
+        options
+            .memory_limit_bytes
+            .map_or(usize::MAX, |limit| (limit / MEMORY_PER_TEXT_BYTE).saturating_sub(self.text.len()))
+    }
 
-impl<'a> Reader<'a> {
-    /// Takes in records: events, or operations, which the times put in order.
-    pub(crate) fn records(
-        &mut self,
-        mut next: impl FnMut() -> Option<Result<(usize, Said), Remark>>,
-    ) -> Order {
-        let (mut operations, mut has_process) = (Vec::new(), false);
-        let (mut others, mut first_other) = (Tally::default(), None);
-        self.foreign(|| {
-            loop {
-                match next()? {
-                    Err(error) => return Some(Err(error)),
-                    Ok((offset, Said::Event(event))) => {
-                        has_process |= event.process.is_some();
-                        return Some(Ok((offset, event)));
-                    }
-                    Ok((offset, Said::Operation(operation))) => {
-                        has_process |= operation.process.is_some();
-                        operations.push((offset, operation));
-                    }
-                    Ok((offset, Said::Other(message))) => {
-                        others.add(offset);
-                        first_other.get_or_insert(Remark { offset, message });
-                    }
-                }
-            }
-        })?;
-        if let Some(error) = first_other.filter(|_| operations.is_empty() && self.gathered.events.is_empty())
-        {
-            return Err(self.syntax(error));
-        }
-        self.remark(others.remark("records that are not operations, which were left out"));
-        let Some(offset) = operations.first().map(|(offset, _)| *offset) else {
-            let times =
-                self.gathered.events.iter().map(|event| event.time_ns).filter(|time| *time != NOT_SAID);
-            let scale = Scale::of(times.map(Time::Whole));
-            self.gathered.scale_times(scale);
-            self.finish_records(has_process)?;
-            return Ok(None);
+    fn append(&mut self, bytes: Cow<'a, [u8]>, file: &Path, options: &ReadOptions) -> Result<(), ReadError> {
+        let file = file.to_owned();
+        let too_large = || ReadError::TooLarge {
+            file: file.clone(),
+            limit_bytes: options.memory_limit_bytes.unwrap_or_default(),
         };
-        if !self.gathered.events.is_empty() {
-            let message =
-                "expected all records to be events, or all to be operations with a start and an end"
-                    .to_owned();
-            return Err(self.malformed(Remark { offset, message }));
+        if bytes.len() > self.room_bytes(options) {
+            return Err(too_large());
         }
-        let (gathered, remarks) = in_order(operations).map_err(|error| self.syntax(error))?;
-        self.gathered = gathered;
-        self.remark(remarks);
-        self.settle(true)?;
-        self.finish_records(has_process)?;
-        let order = self.sort_by_time()?;
-        self.remark(self.gathered.warning_of_coarse_clock());
-        Ok(order)
-    }
-
-    /// Unifies the values of records, and warns of fields that are not used, or refuses them if they may have what the operations need.
-    fn finish_records(&mut self, has_process: bool) -> Result<(), ReadError> {
-        let unified = unify_forms(&mut self.gathered);
-        self.remark(unified);
-        let warnings = warnings_of_unused(&self.gathered, has_process);
-        self.remark(warnings.map_err(|remark| self.malformed(remark))?);
-        Ok(())
-    }
-
-    /// Takes in what `next` gives: events of another program's, each with the place where it begins.
-    pub(crate) fn foreign(
-        &mut self,
-        mut next: impl FnMut() -> Option<Result<(usize, ForeignEvent), Remark>>,
-    ) -> Order {
-        let (mut without_process, mut deep) = (Tally::default(), Vec::new());
-        let (mut is_without_function, mut fractions) = (false, Vec::new());
-        while let Some(operation) = next() {
-            let (offset, foreign) = operation.map_err(|error| self.syntax(error))?;
-            let position = self.gathered.events.len();
-            if foreign.process.is_none() {
-                without_process.add(offset);
-            }
-            is_without_function |= foreign.f.is_none();
-            if foreign.may_be_too_deep {
-                deep.push(position);
-            }
-            if let Some(time @ Time::Fraction(_)) = foreign.time {
-                fractions.push((position, time));
-            }
-            let event = foreign.event().map_err(|message| self.syntax(Remark { offset, message }))?;
-            self.gathered.push(event, offset);
-        }
-        self.gathered.set_fractions(&fractions);
-        self.settle(is_without_function)?;
-        let mut deep = deep.into_iter();
-        if let Some(position) =
-            deep.find(|position| self.gathered.events[*position].value.depth() > MAX_DEPTH)
+        let mut text = unpack(bytes, self.room_bytes(options)).map_err(|error| match error {
+            UnpackError::TooLarge => too_large(),
+            UnpackError::Malformed(message) => ReadError::Malformed {
+                location: Location { file: file.clone(), line: 1, column: 1 },
+                message,
+            },
+        })?;
+        let visible = text[start_of_content(&text)..]
+            .iter()
+            .filter(|byte| !byte.is_ascii_whitespace() && **byte != b'[');
+        if visible.take(2).eq(b"{\"")
+            && let Cow::Owned(exact) = with_exact_integers(&text)
         {
-            let offset = self.gathered.offsets[position];
-            return Err(self.malformed(Remark { offset, message: too_deep() }));
+            text = exact.into();
         }
-        self.remark(without_process.remark("events without a process, taken for process 0"));
-        Ok(None)
-    }
-
-    /// Finds out what another program's events leave open: their keys and functions.
-    fn settle(&mut self, is_without_function: bool) -> Result<(), ReadError> {
-        self.split_keys()?;
-        if is_without_function {
-            adapt::name_functions(&mut self.gathered.events);
+        let start = self.text.len();
+        if start == 0 {
+            self.text = text;
+        } else {
+            self.text.to_mut().extend_from_slice(&text);
         }
+        self.files.push((file, start..self.text.len()));
         Ok(())
     }
 
-    /// Takes independent keys out of the values, if that is where they stand.
-    pub(crate) fn split_keys(&mut self) -> Result<(), ReadError> {
-        let is_wanted = self.options.independent;
-        if !is_wanted.unwrap_or_else(|| adapt::have_keys_in_values(&self.gathered.events)) {
-            return Ok(());
+    fn read(&self, options: &ReadOptions) -> Result<ReadReport, ReadError> {
+        let mut reader = Reader::new(&self.text, options);
+        let mut format = options.format;
+        for (number, (file, range)) in (0..).zip(&self.files) {
+            reader.open(range.clone());
+            reader.default_process = Process::Client(number);
+            let detected = format.map_or_else(|| detect(&self.text[reader.range.clone()], file), Ok);
+            let detected =
+                detected.map_err(|message| ReadError::UnknownFormat { file: file.clone(), message })?;
+            format = Some(detected);
+            let parsed = detected.read(&mut reader);
+            parsed.or_else(|error| {
+                if reader.proposals.is_empty() { Err(self.syntax_error(error)) } else { Ok(()) }
+            })?;
         }
-        for (event, offset) in self.gathered.events.iter_mut().zip(&self.gathered.offsets) {
-            if event.key.is_none()
-                && event.process.is_client()
-                && let Err(message) = adapt::split_key(event)
-            {
-                let offset = *offset;
-                return Err(self.malformed(Remark { offset, message }));
-            }
+        let format = format.unwrap_or(Format::JsonLines);
+        let order_by = reader.finish(format);
+        if let Some(offset) = reader.proposals.values().min() {
+            let options = reader.proposals.keys().take(PROPOSALS_SHOWN).cloned().collect();
+            return Err(ReadError::Unmapped { location: self.location(*offset), options });
         }
-        Ok(())
-    }
-
-    fn arrange(&mut self) -> Result<OrderBy, ReadError> {
-        let mut remarks = Vec::new();
-        let arranged = self.gathered.arrange(self.options.order_by, &mut remarks);
-        self.remark(remarks);
-        arranged.map_err(|remark| self.malformed(remark))
-    }
-
-    pub(crate) fn sort_by_time(&mut self) -> Order {
-        let order_by = self.gathered.sort_by_time();
-        order_by.map(Some).map_err(|remark| self.malformed(remark))
-    }
-
-    fn unnamed(&self) -> Option<Warning> {
-        let Gathered { events, offsets } = &self.gathered;
-        let position = events.iter().position(|event| event.f.is_empty() && event.process.is_client())?;
-        let found = serde_json::to_string(&events[position]).unwrap_or_default();
-        let example = self.format.example();
-        Some(Warning {
-            location: self.location(offsets[position]),
-            message: format!(
-                "expected the function of each operation, such as `read` or `write`, found none. This was understood: {found}. Say the \
-                 function in a field `f`, as in `{example}`"
-            ),
+        let order_by = order_by.map_err(|error| self.malformed(error))?;
+        let Reader { raw, source, warnings, .. } = reader;
+        let mut validator = Validator::default();
+        for (event, offset) in raw.events.iter().zip(&raw.offsets) {
+            validator
+                .accept(event)
+                .map_err(|problem| ReadError::Inconsistent { location: self.location(*offset), problem })?;
+        }
+        let warning = |Diagnostic { offset, message }| Warning { location: self.location(offset), message };
+        Ok(ReadReport {
+            lines_are_events: self.files.len() == 1 && self.lines_are_events(&raw),
+            history: History::from_validated(raw.events).ordered_by(order_by).with_source(source),
+            warnings: warnings.into_iter().map(warning).collect(),
+            format,
         })
     }
 
-    fn lines_are_events(&self) -> bool {
-        let Gathered { events, offsets } = &self.gathered;
-        let starts = std::iter::once(0).chain(memchr_iter(b'\n', self.text).map(|newline| newline + 1));
+    fn lines_are_events(&self, raw: &RawEvents) -> bool {
+        let starts = std::iter::once(0).chain(memchr_iter(b'\n', &self.text).map(|newline| newline + 1));
         let mut lines = (0..).zip(starts);
-        events.iter().zip(offsets).all(|(event, offset)| lines.next() == Some((event.index, *offset)))
+        raw.events
+            .iter()
+            .zip(&raw.offsets)
+            .all(|(event, offset)| lines.next() == Some((event.index, *offset)))
     }
 
-    /// The events as a history, if they keep its invariants.
-    fn history(&mut self) -> Result<History, ReadError> {
-        let Gathered { mut events, offsets } = std::mem::take(&mut self.gathered);
-        let (mut validator, mut offsets) = (Validator::default(), offsets.into_iter());
-        let (mut left_out, mut wrong) = (Tally::default(), None);
-        events.retain(|event| {
-            let offset = offsets.next().unwrap_or_default();
-            match validator.accept(event) {
-                Ok(()) => {}
-                Err(Problem::UnmatchedCompletion { kind: EventKind::Info, .. }) => {
-                    left_out.add(offset);
-                    return false;
-                }
-                Err(problem) => {
-                    wrong.get_or_insert((offset, problem));
-                }
-            }
-            true
-        });
-        if let Some((offset, problem)) = wrong {
-            return Err(ReadError::Inconsistent { location: self.location(offset), problem });
-        }
-        self.remark(left_out.remark("`info` events of clients that had nothing open, which were left out"));
-        self.warnings.sort_by_key(|warning| (warning.location.line, warning.location.column));
-        if events.is_empty() {
-            self.warn(0, "this file has no events");
-        }
-        Ok(History::from_validated(events))
-    }
-
-    /// All of the text up to the end of the history: places in it are those in the file.
-    pub(crate) fn utf8(&self) -> Result<&'a str, ReadError> {
-        std::str::from_utf8(&self.text[..self.range.end]).map_err(|error| {
-            self.malformed(Remark { offset: error.valid_up_to(), message: "expected UTF-8".to_owned() })
-        })
-    }
-
-    pub(crate) fn malformed(&self, Remark { offset, message }: Remark) -> ReadError {
+    fn malformed(&self, Diagnostic { offset, message }: Diagnostic) -> ReadError {
         ReadError::Malformed { location: self.location(offset), message }
     }
 
-    /// The same with an example, which some messages have already.
-    pub(crate) fn syntax(&self, Remark { offset, mut message }: Remark) -> ReadError {
-        if !message.contains("such as") {
-            message += &format!("; a line may be `{}`", self.format.example());
+    /// Adds a hint if the error is in the last of several lines, and that has no line break.
+    fn syntax_error(&self, mut error: Diagnostic) -> ReadError {
+        let last_line = memrchr(b'\n', &self.text).map_or(0, |newline| newline + 1);
+        if (1..self.text.len()).contains(&last_line) && error.offset >= last_line {
+            error.message += ". The file does not end with a line break: it may be truncated";
         }
-        if self.is_last_line(offset) {
-            message += ". The file does not end with a line break: it may be cut off, and its last line can be dropped";
-        } else if message.contains("found the end of the file") {
-            message += ". The file may be cut off";
-        }
-        self.malformed(Remark { offset, message })
+        self.malformed(error)
     }
 
-    /// Whether `offset` is in the last of several lines, which has no end.
-    fn is_last_line(&self, offset: usize) -> bool {
-        let last = memrchr(b'\n', self.text).map_or(0, |newline| newline + 1);
-        last > 0 && last < self.text.len() && offset >= last
+    fn location(&self, offset: usize) -> Location {
+        let (file, range) =
+            self.files.iter().rev().find(|(_, range)| range.start <= offset).cloned().unwrap_or_default();
+        let before = &self.text[range.start..offset.min(range.end)];
+        let line = &before[memrchr(b'\n', before).map_or(0, |newline| newline + 1)..];
+        let characters = line.iter().filter(|byte| **byte & 0xc0 != 0x80).count();
+        Location { file, line: memchr_iter(b'\n', before).count() as u64 + 1, column: characters as u64 + 1 }
+    }
+}
+
+/// The state of reading. A format parses `text[range]` and pushes events or records.
+pub(crate) struct Reader<'a> {
+    pub(crate) text: &'a [u8],
+    pub(crate) range: Range<usize>,
+    pub(crate) options: &'a ReadOptions,
+    pub(crate) raw: RawEvents,
+    pub(crate) source: Source,
+    /// Whether Labrys wrote the events, so that their functions and results need no interpretation.
+    pub(crate) is_verbatim: bool,
+    /// The process of events that name none.
+    default_process: Process,
+    operations: Vec<(usize, Interval)>,
+    /// Times that are not integers, by position in `raw`.
+    fractions: Vec<(usize, Time)>,
+    /// Options that the file needs, each with the offset of the first record that needs it.
+    proposals: BTreeMap<String, usize>,
+    /// Names of the user's mappings that applied.
+    used: BTreeSet<Text>,
+    warnings: Vec<Diagnostic>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(text: &'a [u8], options: &'a ReadOptions) -> Reader<'a> {
+        Reader {
+            text,
+            range: 0..0,
+            options,
+            raw: RawEvents::default(),
+            source: Source::default(),
+            is_verbatim: false,
+            default_process: Process::Client(0),
+            operations: Vec::new(),
+            fractions: Vec::new(),
+            proposals: BTreeMap::new(),
+            used: BTreeSet::new(),
+            warnings: Vec::new(),
+        }
     }
 
-    pub(crate) fn remark(&mut self, remarks: impl IntoIterator<Item = Remark>) {
-        for Remark { offset, message } in remarks {
-            self.warn(offset, message);
+    /// Selects the history within a file, skipping leading comments and an object around the records.
+    fn open(&mut self, file: Range<usize>) {
+        let start = file.start + start_of_content(&self.text[file.clone()]);
+        self.range = start..file.end;
+        let Some(wrapper) = wrapper(&self.text[self.range.clone()]) else { return };
+        self.range = start + wrapper.records.start..start + wrapper.records.end;
+        for (name, json) in wrapper.fields {
+            if is_same_name(&name, "initial_value") && !self.options.ignore_fields.contains(&name) {
+                self.source.initial = parse_value(json);
+            } else if !self.options.ignores(&name) {
+                self.propose(proposal::ignoring(&name), start);
+            }
         }
+    }
+
+    /// Returns the text up to the end of the history, so that offsets in it are those of the whole input.
+    pub(crate) fn utf8(&self) -> Result<&'a str, Diagnostic> {
+        std::str::from_utf8(&self.text[..self.range.end])
+            .map_err(|error| Diagnostic::new(error.valid_up_to(), "expected UTF-8"))
+    }
+
+    pub(crate) fn push_event(&mut self, mut foreign: ForeignEvent, offset: usize) -> Result<(), Diagnostic> {
+        if let Some(time @ Time::Fraction(_)) = foreign.time {
+            self.fractions.push((self.raw.events.len(), time));
+        }
+        foreign.process.get_or_insert_with(|| self.default_process.clone());
+        let may_be_too_deep = foreign.may_be_too_deep;
+        let event = foreign.event().map_err(|message| Diagnostic { offset, message })?;
+        if may_be_too_deep && event.value.depth() > MAX_DEPTH {
+            return Err(Diagnostic::new(offset, too_deep()));
+        }
+        self.raw.push(event, offset);
+        Ok(())
+    }
+
+    pub(crate) fn push_record(&mut self, record: Interpreted, offset: usize) -> Result<(), Diagnostic> {
+        for note in record.notes {
+            match note {
+                Note::Proposal(option) => self.propose(option, offset),
+                Note::Used(name) => drop(self.used.insert(name)),
+            }
+        }
+        match record.content {
+            Some(Content::Event(event)) => self.push_event(event, offset)?,
+            Some(Content::Operation(operation)) => self.operations.push((offset, operation)),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn propose(&mut self, option: String, offset: usize) {
+        self.proposals.entry(option).or_insert(offset);
     }
 
     pub(crate) fn warn(&mut self, offset: usize, message: impl Into<String>) {
-        self.warnings.push(Warning { location: self.location(offset), message: message.into() });
+        self.warnings.push(Diagnostic::new(offset, message));
     }
 
-    /// Line and column are counted only when somebody asks. Parquet has no lines, but rows.
-    fn location(&self, offset: usize) -> Location {
-        let file = self.file.to_owned();
-        #[cfg(feature = "parquet")]
-        if self.format == Format::Parquet {
-            return Location { file, line: offset as u64 + 1, column: 1 };
+    /// Turns all that was pushed into ordered events in the models' form.
+    fn finish(&mut self, format: Format) -> Result<OrderBy, Diagnostic> {
+        let options = self.options;
+        self.source.format = Some(format);
+        let embedded = self.source.extract(&mut self.raw.events);
+        self.is_verbatim |= self.raw.events.iter().any(Event::marks_run);
+        if format == Format::JsonLines && !self.is_verbatim && !embedded.has_metadata && !options.keep_fields
+        {
+            self.check_extras();
         }
-        let before = &self.text[..offset.min(self.text.len())];
-        let line_start = memrchr(b'\n', before).map_or(0, |newline| newline + 1);
-        let continuation_byte = |byte: &&u8| **byte & 0xc0 == 0x80;
-        let column =
-            before.len() - line_start - before[line_start..].iter().filter(continuation_byte).count();
-        Location { file, line: memchr_iter(b'\n', before).count() as u64 + 1, column: column as u64 + 1 }
+        if !self.fractions.is_empty() || matches!(format, Format::Json | Format::Csv) {
+            self.raw.scale_times(&self.fractions);
+        }
+        let are_intervals = self.expand_operations(format)?;
+        if !self.is_verbatim {
+            normalize::rename_reserved_clients(&mut self.raw.events, options);
+        }
+        if !matches!(format, Format::Json | Format::Csv | Format::Porcupine) || self.is_verbatim {
+            self.rename_functions();
+        }
+        self.check_options_apply()?;
+        self.source.untimed = self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
+        let lacks_invocations = normalize::add_invocations(&mut self.raw);
+        self.source.lacks_real_time |= lacks_invocations;
+        self.split_keys(format)?;
+        let order_by = if are_intervals
+            || lacks_invocations
+            || format == Format::Porcupine && embedded.is_ordered_by_time
+        {
+            self.sort_by_time()?
+        } else {
+            self.raw.arrange(options.order_by, &mut self.source)?
+        };
+        self.interpret_results()?;
+        Ok(if embedded.is_ordered_by_time { options.order_by.unwrap_or(OrderBy::Time) } else { order_by })
+    }
+
+    /// Proposes to ignore each unknown field of client events in Labrys's own format.
+    fn check_extras(&mut self) {
+        for (event, offset) in
+            self.raw.events.iter().zip(&self.raw.offsets).filter(|(event, _)| event.process.is_client())
+        {
+            for (name, value) in event.extra() {
+                if !value.is_nil() && !KNOWN_EXTRAS.contains(&&**name) && !self.options.ignores(name) {
+                    self.proposals.entry(proposal::ignoring(name)).or_insert(*offset);
+                }
+            }
+        }
+    }
+
+    /// Converts records of whole operations to events. Returns whether there were any.
+    fn expand_operations(&mut self, format: Format) -> Result<bool, Diagnostic> {
+        let Some(&(offset, _)) = self.operations.first() else { return Ok(false) };
+        if !self.raw.events.is_empty() {
+            return Err(Diagnostic::new(
+                offset,
+                "expected all records to be events, or all to be operations with a start and an end",
+            ));
+        }
+        if self.options.order_by == Some(OrderBy::Record) {
+            return Err(Diagnostic::new(
+                offset,
+                "operations with a start and an end are ordered by time. Remove --order-by record",
+            ));
+        }
+        let overlap = if format == Format::Porcupine { Overlap::Split } else { Overlap::Refuse };
+        self.raw = to_events(std::mem::take(&mut self.operations), overlap)?;
+        Ok(true)
+    }
+
+    fn rename_functions(&mut self) {
+        if self.is_verbatim && self.options.functions.is_empty() {
+            return;
+        }
+        let mut names: FxHashMap<Text, Text> = FxHashMap::default();
+        for event in self.raw.events.iter_mut().filter(|event| event.process.is_client()) {
+            let name = names.entry(event.f.clone()).or_insert_with_key(|name| {
+                self.used.insert(name.clone());
+                functions::mapped(name, self.options).into()
+            });
+            event.f = name.clone();
+        }
+    }
+
+    /// Fails if the user mapped a field or a function that the file does not have.
+    fn check_options_apply(&self) -> Result<(), Diagnostic> {
+        for (option, names) in [("field", &self.options.fields), ("function", &self.options.functions)] {
+            if let Some(name) = names.keys().find(|name| !self.used.contains(name.as_str())) {
+                let message = format!(
+                    "--{option} {0}=… does nothing: the file has no {option} `{0}` that can be mapped",
+                    visible(name)
+                );
+                return Err(Diagnostic::new(0, message));
+            }
+        }
+        Ok(())
+    }
+
+    fn split_keys(&mut self, format: Format) -> Result<(), Diagnostic> {
+        // Labrys's own format has a field for the key, so a pair there is just a value.
+        let is_detected = || {
+            format != Format::JsonLines
+                && !self.is_verbatim
+                && normalize::have_keys_in_values(&self.raw.events)
+        };
+        if !self.options.independent.unwrap_or_else(is_detected) {
+            return Ok(());
+        }
+        self.source.assumptions.push("each value is [key value], and the keys are independent".to_owned());
+        for (event, offset) in self.raw.events.iter_mut().zip(&self.raw.offsets) {
+            if event.key.is_none() && event.process.is_client() {
+                normalize::split_key(event).map_err(|message| Diagnostic::new(*offset, message))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn sort_by_time(&mut self) -> Result<OrderBy, Diagnostic> {
+        let order_by = self.raw.sort_by_time()?;
+        if !self.source.lacks_real_time && self.raw.has_coarse_clock() {
+            let assumption = "operations that touch in time are concurrent. The clock is so coarse that many do, which can hide violations";
+            self.source.assumptions.push(assumption.to_owned());
+        }
+        Ok(order_by)
+    }
+
+    fn interpret_results(&mut self) -> Result<(), Diagnostic> {
+        if !self.is_verbatim || !self.options.outcomes.is_empty() {
+            normalize::apply_outcomes(&mut self.raw.events, self.options);
+        }
+        if self.is_verbatim {
+            return Ok(());
+        }
+        normalize::complete_functions(&mut self.raw)?;
+        if !self.options.keep_fields {
+            normalize::rename_accessors(&mut self.raw.events);
+        }
+        normalize::match_completions(&mut self.raw, self.options)?;
+        if drain::expand_drains(&mut self.raw)? {
+            self.source.assumptions.push("a drain dequeued its values in any order".to_owned());
+        }
+        Ok(())
     }
 }

@@ -3,7 +3,7 @@
 //! Only the order of times decides anything, so the unit need not be known for sure: one is found for a whole file, and any is right.
 
 use crate::Value;
-use crate::order::NOT_SAID;
+use crate::event::MISSING;
 
 /// A time as a file has it.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -37,11 +37,11 @@ impl Time {
     }
 
     /// The same, if the file says that so many nanoseconds are one of its unit.
-    pub(crate) fn in_unit(self, unit_ns: u64) -> Time {
-        Time::Whole(Scale { unit_ns }.ns(self))
+    pub(crate) fn in_ns(self, unit_ns: u64) -> u64 {
+        Scale { unit_ns }.ns(self)
     }
 
-    fn number(self) -> f64 {
+    pub(crate) fn number(self) -> f64 {
         match self {
             Time::Whole(number) => number as f64,
             Time::Fraction(number) => number,
@@ -80,7 +80,7 @@ fn of_text(text: &str) -> Option<Time> {
 }
 
 /// Whether a time says its unit itself: a date, seconds with nanoseconds, or a text such as `3.2ms`.
-pub(crate) fn says_its_unit(value: &Value) -> bool {
+pub(crate) fn has_unit(value: &Value) -> bool {
     matches!(value, Value::Tagged(_) | Value::Map(_))
         || value.as_text().is_some_and(|text| text.parse::<f64>().is_err())
 }
@@ -95,9 +95,6 @@ pub(crate) struct Scale {
 const UNITS_NS: [u64; 3] = [1_000_000_000, 1_000_000, 1_000];
 
 impl Scale {
-    /// That of times whose unit is a nanosecond.
-    pub(crate) const NANOSECONDS: Scale = Scale { unit_ns: 1 };
-
     /// The unit of a file with these times. Fractions are seconds, unless they would be too great for 64 bits. Integers are nanoseconds,
     /// unless they are dates of our days in another unit.
     pub(crate) fn of(times: impl Iterator<Item = Time>) -> Scale {
@@ -129,6 +126,6 @@ impl Scale {
                 (number.trunc() as u64).saturating_mul(self.unit_ns).saturating_add(fraction_ns)
             }
         };
-        ns.min(NOT_SAID - 1)
+        ns.min(MISSING - 1)
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arcstr::literal;
+use smallvec::SmallVec;
 
 use crate::{Items, Text};
 
@@ -15,8 +16,9 @@ pub const MAX_DEPTH: usize = 128;
 /// A datum. Covers EDN (and with it JSON), so that a history of Jepsen's can be read, checked and written again without
 /// loss.
 ///
-/// Equality and order are total: floats compare by [`f64::total_cmp`], and values of different kinds compare by kind, in
-/// the order of the variants. A `List` and a `Vector` of the same elements are different values.
+/// Values compare by meaning, in a total order. Numbers compare numerically and exactly, so `1` equals `1.0`; NaN equals itself and is the
+/// greatest. A list equals the vector of its elements. The order of a map's entries or a set's elements does not matter. Otherwise
+/// different kinds compare in the order of the variants.
 ///
 /// Two words, and cheap to clone: what does not fit is shared and never changes. Histories have millions of them.
 #[derive(Clone, Debug, Default)]
@@ -122,10 +124,16 @@ impl Value {
         matches!(self, Value::Nil)
     }
 
-    /// The integer, if this is one that fits 64 bits.
+    /// Returns the integer that this number equals, if it fits in 64 bits.
     #[must_use]
     pub fn as_int(&self) -> Option<i64> {
-        if let Value::Int(number) = self { Some(*number) } else { None }
+        match *self {
+            Value::Int(number) => Some(number),
+            Value::Float(number) if number.fract() == 0.0 && (-TWO_TO_63..TWO_TO_63).contains(&number) => {
+                Some(number as i64)
+            }
+            _ => None,
+        }
     }
 
     /// The text of a string, keyword or symbol.
@@ -173,15 +181,12 @@ impl Value {
         match self {
             Value::Nil => 0,
             Value::Bool(_) => 1,
-            Value::Int(_) => 2,
-            Value::BigInt(_) => 3,
-            Value::Float(_) => 4,
+            Value::Int(_) | Value::BigInt(_) | Value::Float(_) => 2,
             Value::String(_) => 5,
             Value::Keyword(_) => 6,
             Value::Symbol(_) => 7,
             Value::Char(_) => 8,
-            Value::List(_) => 9,
-            Value::Vector(_) => 10,
+            Value::List(_) | Value::Vector(_) => 9,
             Value::Map(_) => 11,
             Value::Set(_) => 12,
             Value::Tagged(_) => 13,
@@ -189,22 +194,57 @@ impl Value {
     }
 }
 
+const TWO_TO_63: f64 = 9_223_372_036_854_775_808.0;
+
+/// Compares two numbers exactly.
+fn compare_numbers(a: &Value, b: &Value) -> Ordering {
+    /// Returns the integer part in decimal.
+    fn digits(number: &Value) -> String {
+        match number {
+            // Adding zero turns -0 into 0.
+            Value::Float(float) => format!("{:.0}", float.trunc() + 0.0),
+            Value::BigInt(digits) => digits.to_string(),
+            _ => number.to_string(),
+        }
+    }
+    let float = |number: &Value| if let Value::Float(float) = number { *float } else { 0.0 };
+    let (x, y) = (float(a), float(b));
+    if matches!((a, b), (Value::Float(_), Value::Float(_))) || !x.is_finite() || !y.is_finite() {
+        return x.partial_cmp(&y).unwrap_or_else(|| x.is_nan().cmp(&y.is_nan()));
+    }
+    let (a, b) = (digits(a), digits(b));
+    let by_magnitude = (a.len(), &a).cmp(&(b.len(), &b));
+    let by_integer_part = match (a.starts_with('-'), b.starts_with('-')) {
+        (false, false) => by_magnitude,
+        (true, true) => by_magnitude.reverse(),
+        (a_is_negative, b_is_negative) => b_is_negative.cmp(&a_is_negative),
+    };
+    by_integer_part.then(x.fract().partial_cmp(&y.fract()).unwrap_or(Ordering::Equal))
+}
+
+fn sorted<T: Ord>(elements: &[T]) -> SmallVec<[&T; 8]> {
+    let mut sorted: SmallVec<[&T; 8]> = elements.iter().collect();
+    sorted.sort_unstable();
+    sorted
+}
+
 impl Ord for Value {
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
             (Value::Int(a), Value::Int(b)) => a.cmp(b),
-            (Value::Float(a), Value::Float(b)) => a.total_cmp(b),
-            (Value::BigInt(a), Value::BigInt(b))
-            | (Value::String(a), Value::String(b))
+            (Value::String(a), Value::String(b))
             | (Value::Keyword(a), Value::Keyword(b))
             | (Value::Symbol(a), Value::Symbol(b)) => a.cmp(b),
             (Value::Char(a), Value::Char(b)) => a.cmp(b),
-            (Value::List(a), Value::List(b))
-            | (Value::Vector(a), Value::Vector(b))
-            | (Value::Set(a), Value::Set(b)) => a[..].cmp(b),
-            (Value::Map(a), Value::Map(b)) => a[..].cmp(b),
+            (Value::List(a) | Value::Vector(a), Value::List(b) | Value::Vector(b)) => a[..].cmp(b),
+            (Value::Set(a), Value::Set(b)) => sorted(a).cmp(&sorted(b)),
+            (Value::Map(a), Value::Map(b)) => sorted(a).cmp(&sorted(b)),
             (Value::Tagged(a), Value::Tagged(b)) => a.cmp(b),
+            (
+                Value::Int(_) | Value::BigInt(_) | Value::Float(_),
+                Value::Int(_) | Value::BigInt(_) | Value::Float(_),
+            ) => compare_numbers(self, other),
             _ => self.rank().cmp(&other.rank()),
         }
     }
@@ -236,15 +276,18 @@ impl std::hash::Hash for Value {
             Value::Nil => {}
             Value::Bool(b) => b.hash(state),
             Value::Int(number) => number.hash(state),
-            Value::Float(number) => number.to_bits().hash(state),
-            Value::BigInt(text) | Value::String(text) | Value::Keyword(text) | Value::Symbol(text) => {
-                text.hash(state)
-            }
+            Value::Float(number) => match self.as_int() {
+                Some(integer) => integer.hash(state),
+                None if number.is_nan() => {}
+                None => number.to_bits().hash(state),
+            },
+            // A float that equals it must hash alike.
+            Value::BigInt(digits) => digits.parse::<f64>().unwrap_or_default().to_bits().hash(state),
+            Value::String(text) | Value::Keyword(text) | Value::Symbol(text) => text.hash(state),
             Value::Char(c) => c.hash(state),
-            Value::List(elements) | Value::Vector(elements) | Value::Set(elements) => {
-                elements[..].hash(state)
-            }
-            Value::Map(entries) => entries[..].hash(state),
+            Value::List(elements) | Value::Vector(elements) => elements[..].hash(state),
+            Value::Set(elements) => sorted(elements).hash(state),
+            Value::Map(entries) => sorted(entries).hash(state),
             Value::Tagged(tagged) => tagged.hash(state),
         }
     }

@@ -58,8 +58,6 @@ pub fn write_history(
                 ));
             }
         }
-        #[cfg(feature = "parquet")]
-        Format::Parquet => crate::formats::parquet::write(out, history.events())?,
         _ => return Err(WriteError::OnlyRead(format)),
     }
     Ok(notes)

@@ -260,7 +260,7 @@ mod tests {
     fn the_edn_history_ends_with_info_for_open_operations() {
         let (minimal, history) = stale_read();
         let text = edn(&minimal, &history).unwrap();
-        let report = labrys_history::read_bytes(text.as_bytes(), "x.edn", Default::default()).unwrap();
+        let report = labrys_history::read_bytes(text.as_bytes(), "x.edn", &Default::default()).unwrap();
         let kinds: Vec<EventKind> = report.history.events().iter().map(|event| event.kind).collect();
         assert_eq!(kinds.len(), 8, "{text}");
         assert_eq!(kinds[7], EventKind::Info);

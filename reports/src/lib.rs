@@ -38,6 +38,7 @@ mod proof;
 mod rate;
 pub mod report;
 pub mod runs;
+pub mod scope;
 pub mod summary;
 mod surviving;
 mod total;

@@ -57,6 +57,10 @@ pub fn text(inputs: &Inputs<'_>, report: Option<&Path>, colour: Colour) -> Strin
     anomalies(&mut out, &facts, paint);
     broken(&mut out, &facts, paint);
     exercised(&mut out, &facts);
+    let scope = crate::scope::text(inputs.verdict);
+    if !scope.is_empty() {
+        let _ = write!(out, "\n{scope}");
+    }
     links(&mut out, &facts, report, paint);
     out
 }

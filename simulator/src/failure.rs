@@ -5,9 +5,9 @@ use std::fmt;
 
 use labrys_checker::CheckConfig;
 use labrys_checker::invariants::{Available, FaultCoverage};
-use labrys_checker::transactions::consistency::Level;
+use labrys_checker::spec;
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
-use labrys_harness::verdict::checkers_of;
+use labrys_harness::verdict::spec_of_model;
 use labrys_workloads::WORKLOADS;
 use serde::{Deserialize, Serialize};
 
@@ -58,11 +58,14 @@ impl Failure {
             .with(Available::default())
             .with(FaultCoverage::default());
         let of_workloads =
-            WORKLOADS.iter().filter_map(|row| checkers_of(row.model, Level::default().name()).ok());
+            WORKLOADS.iter().filter_map(|row| spec::checker_names(&spec_of_model(row.model, "")).ok());
         let mut names = Property::NAMES.map(str::to_owned).to_vec();
-        for checker in of_workloads.chain([of_every_run]).flat_map(|config| config.checkers) {
-            if !names.iter().any(|name| name == checker.name()) {
-                names.push(checker.name().to_owned());
+        for name in of_workloads
+            .flatten()
+            .chain(of_every_run.checkers.iter().map(|checker| checker.name().to_owned()))
+        {
+            if !names.contains(&name) {
+                names.push(name);
             }
         }
         names

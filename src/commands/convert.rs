@@ -1,15 +1,16 @@
 //! `labrys convert`: converts a history from one format to another.
 
 use std::fs::OpenOptions;
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, anyhow};
-use labrys_history::{Format, History, ReadReport, WriteError, read_bytes, read_history, write_history};
+use anyhow::{anyhow, ensure};
+use labrys_harness::memory::memory_budget_bytes;
+use labrys_history::{Format, History, ReadOptions, ReadReport, WriteError, read_history, write_history};
 
 use crate::commands::format_named;
-use crate::commands::question::Reading;
+use crate::commands::reading::Reading;
 use crate::exit::{Failure, Outcome};
 
 const EXAMPLES: &str = "\
@@ -43,18 +44,17 @@ pub struct Arguments {
     /// Format of TO [default: by its extension: .jsonl, .edn or .json (porcupine)]
     #[arg(long, value_name = "FORMAT", value_parser = format_named)]
     to: Option<Format>,
-    #[command(flatten)]
-    reading: Reading,
     /// Overwrite TO if it exists
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    reading: Reading,
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
     let format = format_of_target(arguments).map_err(Failure::usage)?;
     let target = Target::of(arguments).map_err(Failure::usage)?;
-    let mut report = read(arguments).map_err(Failure::usage)?;
-    report.mark_for(format);
+    let report = read(arguments).map_err(Failure::usage)?;
     for warning in &report.warnings {
         eprintln!("labrys: warning: {warning}");
     }
@@ -70,8 +70,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
     };
     let (events, operations) = (report.history.events().len(), report.history.operations().len());
     eprintln!("{source} ({}) → {name} ({format}): {operations} operations, {events} events", report.format);
-    if report.untimed > 0 {
-        let untimed = report.untimed;
+    let untimed = report.history.source().untimed;
+    if untimed > 0 {
         eprintln!("note: {untimed} events have no time in {source}; their positions are used instead");
     }
     notes.iter().for_each(|note| eprintln!("note: {note}"));
@@ -92,13 +92,19 @@ fn format_of_target(arguments: &Arguments) -> anyhow::Result<Format> {
 }
 
 fn read(arguments: &Arguments) -> anyhow::Result<ReadReport> {
-    let options = arguments.reading.options(arguments.from);
-    if arguments.source != Path::new(STANDARD) {
-        return Ok(read_history(&arguments.source, options)?);
-    }
-    let mut text = Vec::new();
-    io::stdin().lock().read_to_end(&mut text).context("reading standard input")?;
-    Ok(read_bytes(&text, "standard input", options)?)
+    let mut options = ReadOptions {
+        format: arguments.from,
+        memory_limit_bytes: Some(memory_budget_bytes()),
+        ..ReadOptions::default()
+    };
+    arguments.reading.apply(&mut options);
+    let report = read_history(&arguments.source, &options)?;
+    ensure!(
+        !report.history.source().is_order_ambiguous,
+        "{}: the order of the lines contradicts the times. Add --order-by record or --order-by time",
+        arguments.source.display()
+    );
+    Ok(ReadReport { history: report.history.with_embedded_source(), ..report })
 }
 
 /// Where the history goes.

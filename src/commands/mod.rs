@@ -1,7 +1,6 @@
 //! One module per command, and the helpers that they share.
 
 pub mod agent;
-mod asked;
 mod bugs;
 pub mod check;
 pub mod completions;
@@ -12,7 +11,7 @@ pub mod gate;
 pub mod heal;
 pub mod man;
 pub mod processes;
-pub mod question;
+mod reading;
 pub mod report;
 mod run_output;
 pub mod scenario;
@@ -24,7 +23,7 @@ pub mod system;
 pub mod test;
 
 use labrys_campaign::Runner;
-use labrys_history::{Format, OrderBy};
+use labrys_history::Format;
 
 pub fn format_named(name: &str) -> Result<Format, String> {
     let known = || Format::names(Format::ALL);
@@ -37,10 +36,6 @@ pub fn at_least_one(text: &str) -> Result<u64, String> {
     number.ok_or_else(|| "use a whole number, at least 1".to_owned())
 }
 
-pub fn order_named(name: &str) -> Result<OrderBy, String> {
-    let known = OrderBy::NAMED.iter().find(|(known, _)| *known == name);
-    known.map(|(_, order_by)| *order_by).ok_or_else(|| "use record or time".to_owned())
-}
 
 /// Returns a runner that starts this program for real runs.
 fn runner() -> anyhow::Result<Runner> {

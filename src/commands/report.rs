@@ -41,7 +41,7 @@ pub fn run(Arguments { directory }: &Arguments) -> Outcome {
     } else {
         check_now(&config, &directory)?
     };
-    let history = read_history(directory.history(), ReadOptions::default()).map_err(Failure::usage)?;
+    let history = read_history(directory.history(), &ReadOptions::default()).map_err(Failure::usage)?;
     for warning in &history.warnings {
         eprintln!("labrys: warning: {warning}");
     }

@@ -95,7 +95,7 @@ pub struct RecordedRun<'a> {
 
 impl<'a> RecordedRun<'a> {
     pub fn read(config: &'a TestConfig, directory: &'a RunDirectory) -> anyhow::Result<RecordedRun<'a>> {
-        let history = read_history(directory.history(), ReadOptions::default())?.history;
+        let history = read_history(directory.history(), &ReadOptions::default())?.history;
         let (description, verdict) = (runs::describe(config, directory), directory.read_verdict()?);
         Ok(RecordedRun { config, directory, description, history, verdict })
     }

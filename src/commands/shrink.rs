@@ -123,7 +123,7 @@ fn first_failing(
 
 /// Truncates the run to the point where `--fail-fast` stopped it. Returns `None` if it was not stopped or its history is unreadable.
 fn until_stopped(config: &TestConfig, directory: &Path) -> Option<TestConfig> {
-    let history = read_history(directory.join("history.jsonl"), ReadOptions::default()).ok()?.history;
+    let history = read_history(directory.join("history.jsonl"), &ReadOptions::default()).ok()?.history;
     let stopped = history.named(Process::OBSERVER).find(|event| &*event.f == "stopped-early")?;
     let ends_ms =
         planned(config).ok()?.faults.into_iter().map(|fault| fault.at_ms.saturating_add(fault.duration_ms));

@@ -94,12 +94,14 @@ impl Finished {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("no JSON: {error}\n{self:?}"))
     }
 
-    /// Returns the run directory from `labrys test --json`, after validating the output and `verdict.json` against their schemas.
+    /// Returns the run directory from `labrys test --json`, after validating the output and `verdict.json` against their schemas
+    /// and against `labrys check`.
     pub fn run_directory(&self) -> PathBuf {
         let json = self.json();
         assert_eq!(schema::violations("test", &json), Vec::<String>::new());
         let directory = PathBuf::from(json["run_directory"].as_str().expect("the field run_directory"));
         assert_eq!(schema::violations("verdict", &verdict(&directory)), Vec::<String>::new());
+        expect_same_verdict_from_check(&directory);
         directory
     }
 }
@@ -225,4 +227,16 @@ pub fn nothing<T: Debug + Default + PartialEq>(left: T) -> Result<(), T> {
 pub fn has_operations(history: &Path) -> Result<(), &'static str> {
     let text = fs::read_to_string(history).unwrap_or_default();
     if text.matches(r#""kind":"ok""#).count() > 100 { Ok(()) } else { Err("no operations yet") }
+}
+
+/// Asserts that `labrys check RUN` gives the verdict that the run stored, from every checker.
+pub fn expect_same_verdict_from_check(run_directory: &Path) {
+    let results = |verdict: &Value| {
+        let checks = verdict["checks"].as_array().expect("a verdict").iter();
+        let checks: Vec<String> =
+            checks.map(|check| format!("{} {}", check["checker"], check["validity"])).collect();
+        (verdict["validity"].clone(), checks, verdict["spec"].clone())
+    };
+    let checked = run(run_directory, "check . --json");
+    assert_eq!(results(&checked.json()[0]["verdict"]), results(&verdict(run_directory)), "{checked:?}");
 }

@@ -99,7 +99,7 @@ impl Loaded {
         let config = directory.read_config()?;
         let has_events = std::fs::metadata(directory.history()).is_ok_and(|file| file.len() > 0);
         let history = match has_events {
-            true => read_history(directory.history(), ReadOptions::default())?.history,
+            true => read_history(directory.history(), &ReadOptions::default())?.history,
             false => History::default(),
         };
         let started = Instant::now();

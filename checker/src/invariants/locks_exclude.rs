@@ -8,7 +8,7 @@
 //! until a `release` with its token that did not fail is invoked. It is a violation if another process invokes an `acquire` after
 //! the first one completed, and succeeds while the lock is held. Nothing is checked after the first clock fault.
 //!
-//! Histories from other tools are not checked, because their time unit is uncertain. O(n log n) for n operations, if few
+//! O(n log n) for n operations, if few
 //! processes hold a lock at a time.
 
 use labrys_history::{Completion, History, Operation, Process};
@@ -91,11 +91,10 @@ impl Checker for LocksExclude {
         "locks-exclude"
     }
 
-    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+    fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let (clocks_until_ns, _) = first_faults_ns(history);
         let (mut acquired, mut violations) = (0_u64, Vec::new());
-        let locks = if context.foreign { Vec::new() } else { history.by_key() };
-        for (key, operations) in locks {
+        for (key, operations) in history.by_key() {
             let held = held(&operations);
             acquired += held.len() as u64;
             let Some([holder, next]) = overlap(&held, clocks_until_ns) else { continue };

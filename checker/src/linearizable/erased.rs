@@ -21,9 +21,8 @@ use crate::polynomial::ByRole;
 /// The object-safe methods of [`Model`] that take no call.
 pub(crate) trait AnyModel: Send + Sync {
     fn name(&self) -> &str;
-    fn conventions(&self) -> Vec<(&'static str, &'static str)>;
     /// Returns the model specialized to this history, if it differs.
-    fn reading(&self, operations: &[Operation], foreign: bool) -> Option<Box<dyn AnyModel + '_>>;
+    fn prepared(&self, operations: &[Operation]) -> Option<Box<dyn AnyModel + '_>>;
     fn partition(&self, operation: &Operation) -> Option<Value>;
     fn class(&self) -> Option<Class>;
     fn is_finite(&self) -> bool;
@@ -39,14 +38,8 @@ impl<M: Model> AnyModel for M {
         Model::name(self)
     }
 
-    fn conventions(&self) -> Vec<(&'static str, &'static str)> {
-        Model::conventions(self)
-    }
-
-    fn reading(&self, operations: &[Operation], foreign: bool) -> Option<Box<dyn AnyModel + '_>> {
-        let adapted = if foreign { self.adapted(operations) } else { None };
-        let reading = adapted.as_ref().unwrap_or(self).prepared(operations).or(adapted)?;
-        Some(Box::new(reading))
+    fn prepared(&self, operations: &[Operation]) -> Option<Box<dyn AnyModel + '_>> {
+        Some(Box::new(Model::prepared(self, operations)?))
     }
 
     fn partition(&self, operation: &Operation) -> Option<Value> {

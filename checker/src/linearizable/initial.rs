@@ -1,20 +1,12 @@
-//! [`Initial`]: what the object held before the first operation, where that is not one value for every key.
+//! [`Initial`]: the state before the first operation, and how an unknown one is inferred.
 //!
-//! **Where nobody says it**, the first observation decides. A history is first checked as if there had been nothing. If that is a
-//! violation, each key is looked at: the first operation (in order of completion) that saw something else than nothing, and
-//! something that nobody writes, saw what was there before. Then the keys are checked again, each from what
-//! it held. So a value that comes out of nowhere is a violation only behind an operation that explains itself; the verdict says
-//! what was taken to be there (`initial` in the statistics of a partition), so that a person can object.
-//!
-//! A register that begins with 0 can also be read before somebody writes 0. So if that is not enough, each value is tried that operations found
-//! before the first change had completed. If one explains the history, it is linearizable to a user who says that the initial value is unknown. The
-//! verdict is unknown to one who said nothing: to them it may be a violation.
-//!
-//! What a failed write tried to write was not there before: a read of it that ended after the write began shows that it took effect.
+//! Each partition gets its candidates from its earliest results. A register held a value that was observed before the first write
+//! completed. Counters and collections are in [`crate::preexisting`]. The first candidate that explains the partition is used, nil first.
+//! If none does, the one that explains the longest prefix is used, so the operation that is blamed is wrong under all of them.
 
 use std::collections::BTreeMap;
 
-use labrys_history::{Completion, History, Operation, Value};
+use labrys_history::{Completion, History, Operation, Step, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::erased::{AnyModel, Operations};
@@ -27,20 +19,22 @@ use crate::class::{Class, Role};
 use crate::json::to_json;
 use crate::model::{Meaning, Model};
 use crate::models::{self, Map, MapStep, ModelChoiceError, RegisterCall};
+use crate::preexisting;
 use crate::sort::sort_by_numbers;
 use crate::verdict::{CheckVerdict, PartitionVerdict, Validity};
 
-/// What the object held before the first operation.
+/// The state before the first operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Initial {
-    /// This, under every key.
+    /// The same value under every key.
     Value(Value),
-    /// This by independent key, and nothing under others.
+    /// A value for each independent key, and nil under all others.
     ByKey(BTreeMap<Value, Value>),
-    /// This is unknown: any value that explains the history may have been there.
+    /// Any state that explains the history.
     Unknown,
-    /// The user did not say it. The same as unknown, but if only a value explains the history that its operations write, too, the verdict is unknown.
-    NotSaid,
+    /// Any *plausible* state that explains the history. The value of a failed write is not plausible, nor is a negative counter:
+    /// they are the usual signs of a bug.
+    Inferred,
 }
 
 impl From<Option<Value>> for Initial {
@@ -55,7 +49,7 @@ impl Initial {
         match self {
             Initial::Value(value) => value.clone(),
             Initial::ByKey(by_key) => key.and_then(|key| by_key.get(key)).cloned().unwrap_or_default(),
-            Initial::Unknown | Initial::NotSaid => Value::Nil,
+            Initial::Unknown | Initial::Inferred => Value::Nil,
         }
     }
 
@@ -71,7 +65,7 @@ impl Initial {
         match self {
             Initial::Value(value) => vec![value],
             Initial::ByKey(by_key) => by_key.values().collect(),
-            Initial::Unknown | Initial::NotSaid => vec![&Value::Nil],
+            Initial::Unknown | Initial::Inferred => vec![&Value::Nil],
         }
     }
 }
@@ -82,11 +76,20 @@ pub const INITIAL: &str = "initial";
 /// What a key held if it is only known what it did not hold.
 pub const NEVER_OBSERVED: &str = "never-observed";
 
-/// The checker `linearizable` from other states than one.
+/// The `linearizable` checker for any [`Initial`].
 pub(crate) struct FromInitial {
     /// The name of the model in the table.
     pub model: String,
     pub initial: Initial,
+}
+
+/// A partition and its initial value.
+struct Part<'h> {
+    key: Option<Value>,
+    initial: Value,
+    /// Whether the budget ran out before all candidates were refuted.
+    is_undecided: bool,
+    operations: Vec<Operation<'h>>,
 }
 
 impl FromInitial {
@@ -94,155 +97,150 @@ impl FromInitial {
         models::find(&self.model, Some(initial))
     }
 
-    /// Checks groups of keys that held the same.
-    fn check_operations(
+    /// Returns whether the inferred state may differ from the empty one.
+    pub fn infers_other_state(&self, history: &History, context: &Context<'_>) -> Result<bool, CheckError> {
+        Ok(self
+            .infer(&history.operations(), context)?
+            .iter()
+            .any(|part| part.is_undecided || !part.initial.is_nil()))
+    }
+
+    /// Checks the partitions, grouped by initial value.
+    fn check_parts(
         &self,
-        mut held: Vec<Held<'_>>,
+        mut parts: Vec<Part<'_>>,
         context: &Context<'_>,
     ) -> Result<CheckVerdict, CheckError> {
-        let places: FxHashMap<String, usize> =
-            held.iter().map(|part| json_of(part.key.as_ref()).to_string()).zip(0..).collect();
-        held.sort_unstable_by(|a, b| (&a.initial, a.is_doubtful).cmp(&(&b.initial, b.is_doubtful)));
-        let mut partitions: Vec<PartitionVerdict> = Vec::new();
-        let (mut in_all, mut statistics) = (0, BTreeMap::<String, serde_json::Value>::new());
-        for group in held.chunk_by(|a, b| a.initial == b.initial && a.is_doubtful == b.is_doubtful) {
+        let name = |part: &Part<'_>| json_of(part.key.as_ref()).to_string();
+        let places: FxHashMap<String, usize> = parts.iter().map(name).zip(0..).collect();
+        let undecided: FxHashSet<String> = parts.iter().filter(|part| part.is_undecided).map(name).collect();
+        parts.sort_unstable_by(|a, b| a.initial.cmp(&b.initial));
+        let (mut partitions, mut total) = (Vec::<PartitionVerdict>::new(), 0);
+        for group in parts.chunk_by(|a, b| a.initial == b.initial) {
             let initial = &group[0].initial;
             let mut operations: Vec<Operation<'_>> =
                 group.iter().flat_map(|part| &part.operations).copied().collect();
             sort_by_numbers(&mut operations, |operation| (operation.invoke_index(), 0));
-            let checker = self.model(initial.clone())?;
-            let adapted = checker.model.reading(&operations, context.foreign);
-            let model = adapted.as_deref().unwrap_or(&*checker.model);
-            let context = Context { foreign: false, ..*context };
-            let mut verdict = verdict_of(model, || operations.clone(), &context)?;
-            for partition in &mut verdict.partitions {
-                if group[0].is_doubtful && partition.validity == Validity::Valid {
-                    partition.validity = Validity::Unknown;
-                    partition.reason = format!(
-                        "the initial value decides: valid with --initial unknown (it was {initial}), and invalid with --initial nil"
-                    );
-                } else if !initial.is_nil() {
+            let verdict = verdict_of(&*self.model(initial.clone())?.model, || operations.clone(), context)?;
+            total += verdict.statistics.get("partitions").and_then(serde_json::Value::as_u64).unwrap_or(0);
+            for mut partition in verdict.partitions {
+                if !initial.is_nil() {
                     partition.statistics.insert(INITIAL.to_owned(), initial.to_string().into());
                 }
-            }
-            in_all += verdict.statistics.get("partitions").and_then(serde_json::Value::as_u64).unwrap_or(0);
-            partitions.extend(verdict.partitions);
-            for (name, how) in verdict.statistics {
-                // That reads were left out under some keys is worth a note.
-                if statistics.get(&name).is_none_or(|known| known != "not known") {
-                    statistics.insert(name, how);
+                if partition.validity == Validity::Invalid && undecided.contains(&partition.key.to_string()) {
+                    (partition.validity, partition.evidence) = (Validity::Unknown, Vec::new());
+                    "time or memory ran out before all possible initial values were checked"
+                        .clone_into(&mut partition.reason);
                 }
+                partitions.push(partition);
             }
         }
         sort_by_numbers(&mut partitions, |partition| {
             (places.get(&partition.key.to_string()).map_or(0, |&place| place as u64 + 1), 0)
         });
-        let mut verdict = combine(partitions, in_all as usize);
-        statistics.extend(verdict.statistics);
-        verdict.statistics = statistics;
+        let mut verdict = combine(partitions, total as usize);
+        verdict.statistics.insert("model".to_owned(), self.model.as_str().into());
         Ok(verdict)
     }
 
-    /// The parts of a history, each with what it held as far as its operations show it. O(n log n), and a check for each value that is possible.
-    fn held_at_first<'h>(
+    /// Splits the history and infers the initial value of each partition. O(n log n), plus one search per candidate.
+    fn infer<'h>(
         &self,
-        from_nil: &dyn AnyModel,
         operations: &[Operation<'h>],
         context: &Context<'_>,
-    ) -> Result<Vec<Held<'h>>, CheckError> {
-        let reading = from_nil.reading(operations, context.foreign);
-        let model = reading.as_deref().unwrap_or(from_nil);
-        let mut held: Vec<Held<'h>> = Vec::new();
-        let mut place_of: FxHashMap<Option<Value>, usize> = FxHashMap::default();
+    ) -> Result<Vec<Part<'h>>, CheckError> {
+        let empty = self.model(Value::Nil)?.model;
+        let prepared = empty.prepared(operations);
+        let model = prepared.as_deref().unwrap_or(&*empty);
+        let mut by_key: BTreeMap<Option<Value>, Vec<Operation<'h>>> = BTreeMap::new();
         for operation in operations {
-            let place = *place_of.entry(model.partition(operation)).or_insert_with_key(|key| {
-                let (key, operations) = (key.clone(), Vec::new());
-                held.push(Held {
-                    key,
-                    initial: Value::Nil,
-                    is_doubtful: false,
-                    is_undecided: false,
-                    operations,
-                });
-                held.len() - 1
-            });
-            held[place].operations.push(*operation);
+            by_key.entry(model.partition(operation)).or_default().push(*operation);
         }
-        held.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        // Of the only part it is known that it did not hold nothing.
-        let is_alone = held.len() == 1;
-        let is_said = self.initial == Initial::Unknown;
-        for part in &mut held {
-            let operations = part.operations.as_slice();
-            let mut calls = Operations::on(model);
-            calls.extend(operations)?;
-            let are_transactions = operations.iter().all(|operation| operation.f() == "txn");
-            let was_there = |value: &Value| is_said || !is_of_failed_write(operations, value);
-            let (found, possible) = found_at_first(&calls, is_said);
-            part.initial = match found {
-                Value::Nil if are_transactions => held_by_keys(operations, context.foreign),
-                value if !was_there(&value) => Value::Nil,
-                value => value,
-            };
-            let mut possible = possible.into_iter().filter(was_there).peekable();
-            if !part.initial.is_nil()
-                || possible.peek().is_none()
-                || !is_alone && self.explains(Value::Nil, operations, context)? == Some(true)
-            {
-                continue;
-            }
-            for value in possible {
-                match self.explains(value.clone(), operations, context)? {
-                    Some(true) => {
-                        (part.initial, part.is_doubtful, part.is_undecided) = (value, !is_said, false);
-                        break;
-                    }
-                    Some(false) => {}
-                    None => part.is_undecided = true,
-                }
-            }
-        }
-        Ok(held)
+        let infer = |(key, operations): (Option<Value>, Vec<Operation<'h>>)| {
+            let (initial, is_undecided) =
+                self.best(self.candidates(model, &operations)?, &operations, context)?;
+            Ok(Part { key, initial, is_undecided, operations })
+        };
+        by_key.into_iter().map(infer).collect()
     }
 
-    /// Whether the operations of a part are linearizable from this value; `None` if a budget ran out before that was known.
-    fn explains(
+    /// Returns the possible initial values of a partition.
+    fn candidates(
         &self,
-        initial: Value,
+        model: &dyn AnyModel,
+        operations: &[Operation<'_>],
+    ) -> Result<Vec<Value>, CheckError> {
+        let allows_any = self.initial == Initial::Unknown;
+        let others = match self.model.as_str() {
+            "counter" => preexisting::totals(operations)
+                .into_iter()
+                .filter(|total| allows_any || *total > 0)
+                .map(Value::Int)
+                .collect(),
+            "bag" | "priority-queue" | "queue" | "set" | "stack" => {
+                let mut elements = preexisting::elements_never_added(operations);
+                if self.model == "stack" {
+                    elements.reverse();
+                }
+                return Ok(vec![if elements.is_empty() { Value::Nil } else { elements.into() }]);
+            }
+            _ if matches!(model.class(), Some(Class::Register { .. })) => {
+                let mut calls = Operations::on(model);
+                calls.extend(operations)?;
+                let is_plausible = |value: &Value| allows_any || !is_of_failed_write(operations, value);
+                let (certain, possible) = register_candidates(&calls);
+                if !certain.is_nil() {
+                    let is_transactions = operations.iter().all(|operation| operation.f() == "txn");
+                    let is_aborted = is_transactions && !allows_any && initial_map(operations).is_nil();
+                    return Ok(vec![if is_plausible(&certain) && !is_aborted {
+                        certain
+                    } else {
+                        Value::Nil
+                    }]);
+                }
+                possible.into_iter().filter(|value| !value.is_nil() && is_plausible(value)).collect()
+            }
+            "kv" | "multi-register" => {
+                Vec::from_iter(Some(initial_map(operations)).filter(|map| !map.is_nil()))
+            }
+            _ => Vec::new(),
+        };
+        Ok(std::iter::once(Value::Nil).chain(others).collect())
+    }
+
+    /// Returns the first candidate that explains `operations`, or else the one that explains the longest prefix; and whether a
+    /// search was left undecided.
+    fn best(
+        &self,
+        mut candidates: Vec<Value>,
         operations: &[Operation<'_>],
         context: &Context<'_>,
-    ) -> Result<Option<bool>, CheckError> {
-        let checker = self.model(initial)?;
-        let reading = checker.model.reading(operations, context.foreign);
-        let mut calls = Operations::on(reading.as_deref().unwrap_or(&*checker.model));
-        calls.extend(operations)?;
-        let meter = Meter::new(context.budget);
-        let answered = answer(&calls, context.algorithm, &meter, Turn::unlimited(&|| true));
-        Ok(match answered.outcome {
-            Outcome::Linearizable(_) => Some(true),
-            Outcome::NonLinearizable(_) => Some(false),
-            Outcome::Unknown(_) | Outcome::TurnIsOver => None,
-        })
-    }
-}
-
-/// The verdict without the violations of these keys (as JSON), which another initial value may explain.
-fn without_undecided(mut verdict: CheckVerdict, undecided: &FxHashSet<String>) -> CheckVerdict {
-    if undecided.is_empty() {
-        return verdict;
-    }
-    for partition in &mut verdict.partitions {
-        if partition.validity == Validity::Invalid && undecided.contains(&partition.key.to_string()) {
-            partition.validity = Validity::Unknown;
-            partition.evidence.clear();
-            "invalid with --initial nil, and time or memory ran out before all other initial values were checked"
-                .clone_into(&mut partition.reason);
+    ) -> Result<(Value, bool), CheckError> {
+        if candidates.len() <= 1 {
+            return Ok((candidates.pop().unwrap_or_default(), false));
         }
+        let (mut best, mut longest, mut is_undecided) = (Value::Nil, None, false);
+        for candidate in candidates {
+            let model = self.model(candidate.clone())?.model;
+            let prepared = model.prepared(operations);
+            let mut calls = Operations::on(prepared.as_deref().unwrap_or(&*model));
+            calls.extend(operations)?;
+            match answer(&calls, context.algorithm, &Meter::new(context.budget), Turn::unlimited(&|| true))
+                .outcome
+            {
+                Outcome::Linearizable(_) => return Ok((candidate, false)),
+                Outcome::NonLinearizable(failure) => {
+                    let end =
+                        calls.intervals[failure.blocked as usize].completed.map(|completed| completed.index);
+                    if end > longest {
+                        (best, longest) = (candidate, end);
+                    }
+                }
+                Outcome::Unknown(_) | Outcome::TurnIsOver => is_undecided = true,
+            }
+        }
+        Ok((best, is_undecided))
     }
-    let in_all = verdict.statistics.get("partitions").and_then(serde_json::Value::as_u64).unwrap_or(0);
-    let combined = combine(verdict.partitions, in_all as usize);
-    verdict.statistics.extend(combined.statistics);
-    CheckVerdict { statistics: verdict.statistics, ..combined }
 }
 
 fn json_of(key: Option<&Value>) -> serde_json::Value {
@@ -255,54 +253,21 @@ impl Checker for FromInitial {
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        match &self.initial {
+        let parts = match &self.initial {
+            Initial::Value(value) => return self.model(value.clone())?.check(history, context),
             Initial::ByKey(_) => {
-                let held = history.by_key().into_iter().map(|(key, operations)| Held {
-                    initial: self.initial.of(key),
-                    is_doubtful: false,
-                    is_undecided: false,
+                let part = |(key, operations): (Option<&Value>, _)| Part {
                     key: key.cloned(),
+                    initial: self.initial.of(key),
+                    is_undecided: false,
                     operations,
-                });
-                self.check_operations(held.collect(), context)
-            }
-            Initial::Value(value) => self.model(value.clone())?.check(history, context),
-            Initial::Unknown | Initial::NotSaid => {
-                let tried = Context { tries_initial: true, ..*context };
-                let from_nil = self.model(Value::Nil)?;
-                let verdict = from_nil.check(history, &tried)?;
-                if verdict.validity == Validity::Valid {
-                    return Ok(verdict);
-                }
-                let operations = history.operations();
-                let held = self.held_at_first(&*from_nil.model, &operations, context)?;
-                // Where another state could have explained a violation, it has no evidence yet.
-                let is_explained = |partition: &PartitionVerdict| {
-                    partition.validity != Validity::Invalid || !partition.evidence.is_empty()
                 };
-                let undecided: FxHashSet<String> = held
-                    .iter()
-                    .filter(|part| part.is_undecided)
-                    .map(|part| json_of(part.key.as_ref()).to_string())
-                    .collect();
-                let is_final = held.iter().all(|part| part.initial.is_nil())
-                    && verdict.partitions.iter().all(is_explained);
-                let verdict = if is_final { verdict } else { self.check_operations(held, context)? };
-                Ok(without_undecided(verdict, &undecided))
+                history.by_key().into_iter().map(part).collect()
             }
-        }
+            Initial::Unknown | Initial::Inferred => self.infer(&history.operations(), context)?,
+        };
+        self.check_parts(parts, context)
     }
-}
-
-/// A part, and what it held before the first operation.
-struct Held<'h> {
-    key: Option<Value>,
-    initial: Value,
-    /// Whether the user must say that this was there.
-    is_doubtful: bool,
-    /// Whether a budget ran out before it was known that no other value explains the operations.
-    is_undecided: bool,
-    operations: Vec<Operation<'h>>,
 }
 
 /// The key, or nil, and the value of a write or an append that failed.
@@ -344,55 +309,47 @@ fn is_of_failed_write(operations: &[Operation<'_>], value: &Value) -> bool {
     })
 }
 
-/// What the keys of transactions held at first: of each, the value that was read first, if it is something, and no transaction writes it. Nil, if
-/// there is none.
-fn held_by_keys(operations: &[Operation<'_>], foreign: bool) -> Value {
+/// Returns the initial map of a history of transactions, or nil: for each key, the first value that was read before any write of
+/// that value began, even a failed one.
+fn initial_map(operations: &[Operation<'_>]) -> Value {
     let map = Map::new(&Value::Nil);
-    let adapted = if foreign { map.adapted(operations) } else { None };
-    let map = adapted.unwrap_or(map);
-    let (mut written, mut read) = (FxHashSet::default(), Vec::new());
+    let (mut first_write, mut reads) = (FxHashMap::<(Value, Value), u64>::default(), Vec::new());
+    let mut appended = FxHashSet::default();
     for operation in operations {
-        let (is_known, steps) = match map.meaning(operation) {
-            Ok(Meaning::Completed(steps)) => (true, steps),
-            Ok(Meaning::Crashed(steps)) => (false, steps),
-            Ok(Meaning::Nothing) => {
-                // Also what failed ones tried to write.
-                for step in operation.value().as_sequence().unwrap_or_default() {
-                    if let Some([f, key, value]) = step.as_sequence()
-                        && matches!(f.as_text(), Some("w" | "write"))
-                    {
-                        written.insert((key.clone(), value.clone()));
-                    }
-                }
-                continue;
-            }
-            Err(_) => return Value::Nil,
+        let mut write = |key: &Value, value: &Value| {
+            first_write.entry((key.clone(), value.clone())).or_insert(operation.invoked_at());
+        };
+        let Some((is_known, steps)) = map.meaning(operation).ok().and_then(Meaning::call) else {
+            Step::all_in(operation.value())
+                .filter(|step| step.f == "w")
+                .for_each(|step| write(step.key, step.value));
+            continue;
         };
         for MapStep { key, does } in steps {
             match does {
-                RegisterCall::Read(value) if is_known => read.push((key, value)),
-                RegisterCall::Write(value) => {
-                    written.insert((key, value));
+                RegisterCall::Read(value) | RegisterCall::Cas { expected: value, .. } if is_known => {
+                    reads.push((key, operation.completed_at(), value))
                 }
-                // It is part of what others read.
-                RegisterCall::Append(_) => return Value::Nil,
+                RegisterCall::Write(value) => write(&key, &value),
+                RegisterCall::Append(_) => drop(appended.insert(key)),
                 _ => {}
             }
         }
     }
-    read.retain(|seen| !written.contains(seen));
-    read.sort_by(|a, b| a.0.cmp(&b.0));
-    read.dedup_by(|later, first| later.0 == first.0);
-    read.retain(|(_, value)| !value.is_nil());
-    if read.is_empty() { Value::Nil } else { Value::map(read) }
+    reads.retain(|(key, end, value)| {
+        !appended.contains(key)
+            && first_write.get(&(key.clone(), value.clone())).is_none_or(|start| Some(*start) > *end)
+    });
+    reads.sort_unstable();
+    reads.dedup_by(|later, first| later.0 == first.0);
+    let entries: Vec<(Value, Value)> =
+        reads.into_iter().map(|(key, _, value)| (key, value)).filter(|(_, value)| !value.is_nil()).collect();
+    if entries.is_empty() { Value::Nil } else { Value::map(entries) }
 }
 
-/// What a register held at first, if an operation found it and none writes it. Else nil, and all that it may have held if the history is linearizable. If
-/// the user `is_said` to know nothing of it, this may also be what stands before all that was appended.
-pub(super) fn found_at_first(operations: &Operations<'_>, is_said: bool) -> (Value, Vec<Value>) {
-    if !matches!(operations.class(), Some(Class::Register { .. })) {
-        return (Value::Nil, Vec::new());
-    }
+/// Returns the initial value of a register if a result shows it and no operation writes it. Otherwise returns nil and all values that
+/// the register may have held.
+fn register_candidates(operations: &Operations<'_>) -> (Value, Vec<Value>) {
     let intervals = operations.by_role();
     let (mut written, mut appended) = (FxHashSet::<&Value>::default(), FxHashSet::<&Value>::default());
     let mut observations: Vec<(u64, u64, Role<'_>)> = Vec::new();
@@ -422,8 +379,7 @@ pub(super) fn found_at_first(operations: &Operations<'_>, is_said: bool) -> (Val
     sort_by_numbers(&mut observations, |&(at, ..)| (at, 0));
     let mut possible: Vec<Value> = Vec::new();
     // Where nothing is overwritten, what was there at first stands before all others.
-    if let (true, true, Some(&(.., Role::Read(value)))) = (is_said, written.is_empty(), observations.first())
-    {
+    if let (true, Some(&(.., Role::Read(value)))) = (written.is_empty(), observations.first()) {
         possible.extend(before_appended(value, &appended));
     }
     for (at, _, role) in observations.into_iter().filter(|&(_, began, _)| began <= first_completed) {
@@ -439,16 +395,30 @@ pub(super) fn found_at_first(operations: &Operations<'_>, is_said: bool) -> (Val
         if is_untouched && at < u64::MAX && !written.contains(found) {
             return (found.clone(), Vec::new());
         }
-        if (is_said || is_untouched) && !possible.contains(found) {
+        let is_whole_or_prefix = is_untouched || !appended.iter().any(|appended| contains(found, appended));
+        if is_whole_or_prefix && !possible.contains(found) {
             possible.push(found.clone());
         }
     }
     (Value::Nil, possible)
 }
 
+/// Returns whether a list or a text contains an appended value.
+fn contains(whole: &Value, appended: &Value) -> bool {
+    match (whole.as_sequence(), whole.as_text(), appended.as_text()) {
+        (Some(elements), ..) => elements.contains(appended),
+        (None, Some(text), Some(part)) => text.contains(part),
+        _ => false,
+    }
+}
+
 /// What stands in a list before the first element that was appended.
 fn before_appended(value: &Value, appended: &FxHashSet<&Value>) -> Option<Value> {
+    if let Some(text) = value.as_text() {
+        let first = appended.iter().filter_map(|part| text.find(part.as_text()?)).min()?;
+        return (first > 0).then(|| text[..first].into());
+    }
     let elements = value.as_sequence()?;
     let first = elements.iter().position(|element| appended.contains(element))?;
-    Some(Value::vector(elements[..first].to_vec()))
+    (first > 0).then(|| Value::vector(elements[..first].to_vec()))
 }

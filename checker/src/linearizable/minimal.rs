@@ -196,7 +196,7 @@ fn with_fewer_pure(
 fn weight(model: Erased<'_>, call: &Call) -> usize {
     let observed = match model.role(call) {
         Some(Role::Read(Value::String(text))) => text.len(),
-        Some(Role::Read(Value::Vector(elements))) => elements.len(),
+        Some(Role::Read(Value::Vector(elements) | Value::List(elements))) => elements.len(),
         Some(Role::Members(members)) => members.len(),
         Some(Role::Poll(_, records, _)) => records.len(),
         _ => 0,

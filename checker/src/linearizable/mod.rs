@@ -107,7 +107,7 @@ impl Linearizable {
         Operations::on(&*self.model).extend(operations)
     }
 
-    /// Starts an incremental check of a growing history. The model is not adapted to the history, which is
+    /// Starts an incremental check of a growing history. The model is not prepared for the history, which is
     /// not known yet.
     pub fn online<'b>(&'b self, budget: Budget<'b>) -> Online<'b> {
         Online::new(&*self.model, budget)
@@ -134,7 +134,7 @@ fn verdict_of<'h>(
 ) -> Result<CheckVerdict, ModelError> {
     let mut verdict = parts::check_operations(model, operations(), context)?;
     if verdict.validity == Validity::Invalid {
-        parts::explain_reads(model, &operations(), context, &mut verdict);
+        parts::explain_reads(model, &operations(), &mut verdict);
     }
     Ok(verdict)
 }

@@ -10,7 +10,6 @@ use rustc_hash::FxHashMap;
 
 use super::erased::{AnyModel, Operations};
 use super::in_sequence::{self, InSequence, Touching};
-use super::initial;
 use super::race::Turn;
 use super::{ALGORITHM, Answered, Linearizable, Outcome, answer, explained, linearization, reason};
 use crate::budget::Meter;
@@ -32,13 +31,11 @@ pub(super) fn check_operations(
     operations: Vec<Operation>,
     context: &Context<'_>,
 ) -> Result<CheckVerdict, ModelError> {
-    let reading = model.reading(&operations, context.foreign);
-    let model = reading.as_deref().unwrap_or(model);
+    let prepared = model.prepared(&operations);
+    let model = prepared.as_deref().unwrap_or(model);
     let parts = split(model, operations)?;
-    let conventions = model.conventions().into_iter().map(|(name, how)| (name.to_owned(), how.into()));
     let mut verdict = check_parts(&parts, context);
     verdict.statistics.insert("model".to_owned(), model.name().into());
-    verdict.statistics.extend(conventions);
     Ok(verdict)
 }
 
@@ -233,14 +230,9 @@ fn with_subject(key: Option<&Value>, reason: &str) -> String {
 const REASONS_LIMIT: usize = 20;
 
 /// Replaces the generic reason with a specific one for wrong reads of registers and sets.
-pub(super) fn explain_reads(
-    model: &dyn AnyModel,
-    operations: &[Operation],
-    context: &Context<'_>,
-    verdict: &mut CheckVerdict,
-) {
-    let reading = model.reading(operations, context.foreign);
-    let model = reading.as_deref().unwrap_or(model);
+pub(super) fn explain_reads(model: &dyn AnyModel, operations: &[Operation], verdict: &mut CheckVerdict) {
+    let prepared = model.prepared(operations);
+    let model = prepared.as_deref().unwrap_or(model);
     let Some(class @ (Class::Register { .. } | Class::Set)) = model.class() else { return };
     let invalid = verdict.partitions.iter_mut().filter(|partition| partition.validity == Validity::Invalid);
     for partition in invalid.take(REASONS_LIMIT) {
@@ -309,11 +301,6 @@ impl Part<'_> {
                 }
                 Err(problem) => self.verdict(Validity::Unknown, bug_report(&problem)),
             },
-            Outcome::NonLinearizable(_)
-                if context.tries_initial && !initial::found_at_first(operations, false).0.is_nil() =>
-            {
-                self.verdict(Validity::Invalid, String::new())
-            }
             Outcome::NonLinearizable(failure) => {
                 let (evidence, reason) = explained(operations, failure, meter);
                 let mut verdict = self.verdict(Validity::Invalid, with_subject(self.key.as_ref(), &reason));

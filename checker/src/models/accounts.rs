@@ -6,7 +6,8 @@
 //! | `transfer` | `fail` | nothing: it did not happen |
 //! | `transfer` | `info` | the same as `ok` at some later time, or nothing |
 //! | `read` | `ok {a balance, b balance, …}` | these were the balances of these accounts at one moment |
-//! | `read` | `fail`, `info`, `ok nil` | nothing: nobody saw an answer |
+//! | `read` | `ok [balance …]` | the same, for the accounts 0, 1, … |
+//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
 //!
 //! An account is known by the text of its name: `0`, `"0"` and `:0` are one account. The initial value is a map of balances, where a missing one is
 //! 0. Without it, any balances are possible until a read shows them: a state then has how much more each account holds than at the beginning.
@@ -105,24 +106,41 @@ impl Accounts {
     }
 }
 
-fn account(name: &Value) -> Text {
+pub(crate) fn account(name: &Value) -> Text {
     name.as_text().map_or_else(|| name.to_string().into(), Text::from)
 }
 
-/// The balances in a map of accounts; that of an account without one is 0.
-pub(crate) fn balances(accounts: &Value) -> Option<Vec<(Text, i64)>> {
-    let Value::Map(entries) = accounts else { return None };
-    let balance = |(name, balance): &(Value, Value)| match balance {
-        Value::Nil => Some((account(name), 0)),
-        balance => Some((account(name), balance.as_int()?)),
-    };
-    entries.iter().map(balance).collect()
+/// Returns the accounts and their balances in a map, or in a vector indexed by account. Nil has no accounts.
+fn entries(accounts: &Value) -> Option<Vec<(Text, &Value)>> {
+    match accounts {
+        Value::Map(entries) => Some(entries.iter().map(|(name, balance)| (account(name), balance)).collect()),
+        Value::Nil => Some(Vec::new()),
+        _ => Some(
+            accounts
+                .as_sequence()?
+                .iter()
+                .enumerate()
+                .map(|(name, balance)| (name.to_string().into(), balance))
+                .collect(),
+        ),
+    }
 }
 
-/// The accounts in such a map that have none.
+/// Returns the balances; nil counts as 0.
+pub(crate) fn balances(accounts: &Value) -> Option<Vec<(Text, i64)>> {
+    let balance =
+        |(name, balance): (Text, &Value)| Some((name, if balance.is_nil() { 0 } else { balance.as_int()? }));
+    entries(accounts)?.into_iter().map(balance).collect()
+}
+
+/// Returns the accounts whose balance is nil.
 pub(crate) fn without_balance(accounts: &Value) -> Vec<Text> {
-    let Value::Map(entries) = accounts else { return Vec::new() };
-    entries.iter().filter(|(_, balance)| balance.is_nil()).map(|(name, _)| account(name)).collect()
+    entries(accounts)
+        .into_iter()
+        .flatten()
+        .filter(|(_, balance)| balance.is_nil())
+        .map(|(name, _)| name)
+        .collect()
 }
 
 fn transfer(argument: &Value) -> Option<AccountsCall> {
@@ -157,7 +175,7 @@ impl Model for Accounts {
                 Some(call) => Ok(shape::of_update(completion, call)),
                 None => Err(shape::wrong_argument(Self::NAME, operation, "{:from 0, :to 1, :amount 5}")),
             },
-            ("read", Completion::Ok { value, .. }) if !value.is_nil() => match balances(value) {
+            ("read", Completion::Ok { value, .. }) => match balances(value) {
                 Some(balances) => Ok(Meaning::Completed(AccountsCall::Read(balances))),
                 None => Err(shape::wrong_result(Self::NAME, operation, "the balances {0 50, 1 50}", value)),
             },

@@ -4,8 +4,8 @@
 //! | --- | --- | --- |
 //! | `add n`, `add` | `ok` | it is more by `n` from then on, or by 1; `n` may be negative |
 //! | `increment`, `decrement`, with or without `n` | | the same as `add n` and `add -n` |
-//! | `read` | `ok t` | it was `t` |
-//! | `read` | `fail`, `info`, `ok nil` | nothing: nobody saw an answer |
+//! | `read` | `ok t` | it was `t`; nil is 0 |
+//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
 //! | `add-and-get n`, `increment-and-get` | `ok t`, or `ok [n t]` | it is more by `n` (or 1) from then on, and was `t` then |
 //! | `decrement-and-get`, with or without `n` | `ok t`, or `ok [n t]` | the same as `add-and-get -n` |
 //! | `add-and-get n` | `ok nil` | the same as of `add n` |
@@ -56,18 +56,18 @@ impl Counter {
 fn amount(operation: &Operation, sign: i64) -> Result<i64, ModelError> {
     let amount = match operation.value() {
         Value::Nil => Some(sign),
-        Value::Int(number) => number.checked_mul(sign),
-        _ => None,
+        value => value.as_int().and_then(|number| number.checked_mul(sign)),
     };
     amount.ok_or_else(|| shape::wrong_argument(NAME, operation, "a number of 64 bits or nothing"))
 }
 
 fn read_meaning(operation: &Operation) -> Result<Meaning<CounterCall>, ModelError> {
     match operation.completion() {
-        Completion::Ok { value: Value::Int(total), .. } => Ok(Meaning::Completed(CounterCall::Total(*total))),
-        Completion::Ok { value: Value::Nil, .. } | Completion::Fail { .. } | Completion::Info { .. } => {
-            Ok(Meaning::Nothing)
+        Completion::Ok { value, .. } if let Some(total) = value.as_int() => {
+            Ok(Meaning::Completed(CounterCall::Total(total)))
         }
+        Completion::Ok { value: Value::Nil, .. } => Ok(Meaning::Completed(CounterCall::Total(0))),
+        Completion::Fail { .. } | Completion::Info { .. } => Ok(Meaning::Nothing),
         Completion::Ok { value, .. } => {
             Err(shape::wrong_result(NAME, operation, "a number of 64 bits", value))
         }

@@ -5,8 +5,8 @@
 //! | `append v` | `ok` | `v` is its last element from then on, until more are appended |
 //! | `append v` | `fail` | nothing: it did not happen |
 //! | `append v` | `info` | it may be appended at some later time |
-//! | `read` | `ok` with a vector or list | these were its elements, in this order |
-//! | `read` | `fail`, `info`, `ok nil` | nothing: nobody saw an answer |
+//! | `read` | `ok` with a vector or list | these were its elements, in this order; nil is empty |
+//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
 //!
 //! The initial elements are a vector or list; none unless given.
 
@@ -78,7 +78,10 @@ impl Model for List {
             ("append", completion) => {
                 Ok(shape::of_update(completion, ListCall::Append(operation.value().clone())))
             }
-            ("read", Completion::Ok { value, .. }) if !value.is_nil() => {
+            ("read", Completion::Ok { value: Value::Nil, .. }) => {
+                Ok(Meaning::Completed(ListCall::Read(Value::vector([]))))
+            }
+            ("read", Completion::Ok { value, .. }) => {
                 let (Value::Vector(elements) | Value::List(elements)) = value else {
                     return Err(shape::wrong_result(NAME, operation, "a vector or list", value));
                 };

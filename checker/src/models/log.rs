@@ -9,7 +9,8 @@
 //! | `poll o`, `poll` | `ok [[o v] …]` | from offset `o` (or 0) on, the log had these; there may be more behind them |
 //! | `poll o`, `poll` | `ok [[o v position] …]` | the same, but there were no more |
 //! | `poll o` | `ok []` | the log had nothing from `o` on |
-//! | `poll` | `fail`, `info`, `ok nil` | nothing: nobody saw an answer |
+//! | `poll` | `ok nil` | the same as `ok []` |
+//! | `poll` | `fail`, `info` | nothing: nobody saw an answer |
 //!
 //! Completions may repeat the argument, also if that is a number. So if no `send` of a history returned another number than it sent, nobody saw an
 //! offset.
@@ -83,7 +84,7 @@ fn poll_meaning(operation: &Operation) -> Result<Meaning<LogCall>, ModelError> {
     let from = from.ok_or_else(|| shape::wrong_argument(NAME, operation, "an offset or nothing"))?;
     let Completion::Ok { value, .. } = operation.completion() else { return Ok(Meaning::Nothing) };
     if value.is_nil() {
-        return Ok(Meaning::Nothing);
+        return Ok(Meaning::Completed(LogCall::Poll(from, Vec::new(), true)));
     }
     let record = |record: &Value| match record.as_sequence() {
         Some([at, value] | [at, value, _]) => Some((offset(at)?, value.clone())),

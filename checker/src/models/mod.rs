@@ -23,7 +23,7 @@ use labrys_history::{Operation, Value};
 use thiserror::Error;
 
 pub use accounts::Accounts;
-pub(crate) use accounts::{balances, without_balance};
+pub(crate) use accounts::{account, balances, without_balance};
 pub(crate) use container::ContainerCall;
 pub use counter::Counter;
 pub use disciplines::{Bag, PriorityQueue, Queue, Stack};
@@ -81,7 +81,7 @@ pub static MODELS: &[ModelEntry] = &[
     ModelEntry {
         name: "counter",
         description: "a number: add, read, add-and-get; --initial NUMBER (0)",
-        yields_to: &[],
+        yields_to: &["register"],
         make: |initial| Counter::with_initial(&initial).map(Linearizable::new),
     },
     ModelEntry {
@@ -105,13 +105,13 @@ pub static MODELS: &[ModelEntry] = &[
     ModelEntry {
         name: "lease",
         description: "a key that lasts as long as its lease: grant, put, keep-alive, revoke, read, and how long each lasted",
-        yields_to: &[],
+        yields_to: &["register"],
         make: |initial| Lease::with_initial(&initial).map(Linearizable::new),
     },
     ModelEntry {
         name: "list",
         description: "append, read; --initial ELEMENTS ([])",
-        yields_to: &[],
+        yields_to: &["register"],
         make: |initial| List::with_initial(&initial).map(Linearizable::new),
     },
     ModelEntry {
@@ -177,7 +177,7 @@ pub static MODELS: &[ModelEntry] = &[
     ModelEntry {
         name: "set",
         description: "members: add, remove, contains, read; --initial MEMBERS (#{})",
-        yields_to: &[],
+        yields_to: &["register"],
         make: |initial| Set::with_initial(&initial).map(Linearizable::new),
     },
     ModelEntry {

@@ -15,7 +15,7 @@
 use labrys_history::{Completion, Operation, Value};
 
 use super::ModelChoiceError;
-use super::shape::{self, field, in_one_form};
+use super::shape::{self, field};
 use crate::model::{Meaning, Model, ModelError};
 use crate::persistent::Entries;
 
@@ -94,7 +94,7 @@ impl std::fmt::Display for Keys {
 
 impl OrderedStep {
     fn get(key: &Value, value: &Value) -> OrderedStep {
-        let found = (!value.is_nil()).then(|| (key.clone(), Some(in_one_form(value))));
+        let found = (!value.is_nil()).then(|| (key.clone(), Some(value.clone())));
         OrderedStep::Read(Keys::One(key.clone()), usize::MAX, found.into_iter().collect())
     }
 
@@ -157,9 +157,7 @@ impl OrderedMap {
     pub fn with_initial(initial: &Value) -> Result<OrderedMap, ModelChoiceError> {
         let initial = match initial {
             Value::Nil => Entries::new(),
-            Value::Map(entries) => {
-                entries.iter().map(|(key, value)| (key.clone(), in_one_form(value))).collect()
-            }
+            Value::Map(entries) => entries.iter().map(|(key, value)| (key.clone(), value.clone())).collect(),
             other => return Err(shape::wrong_initial(Self::NAME, "a map", other)),
         };
         Ok(OrderedMap { initial, is_partitioned: false })
@@ -178,15 +176,18 @@ fn read(operation: &Operation, result: &Value) -> Result<OrderedStep, ModelError
     };
     let entry = |item: &Value| match (operation.f(), item.as_sequence()) {
         ("list", _) => Some((item.clone(), None)),
-        (_, Some([key, value])) => Some((key.clone(), Some(in_one_form(value)))),
+        (_, Some([key, value])) => Some((key.clone(), Some(value.clone()))),
         _ => None,
     };
-    let found = match in_one_form(result) {
+    let mut found: Option<Vec<_>> = match result {
         Value::Map(entries) => {
             Some(entries.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect())
         }
-        other => shape::elements(&other).and_then(|items| items.iter().map(entry).collect()),
+        other => shape::elements(other).and_then(|items| items.iter().map(entry).collect()),
     };
+    if let (Value::Map(_) | Value::Set(_), Some(unordered)) = (result, &mut found) {
+        unordered.sort_unstable();
+    }
     let wrong = || {
         shape::wrong_result(OrderedMap::NAME, operation, "[[key value] …], or for `list` the keys", result)
     };
@@ -214,7 +215,7 @@ fn batch(operation: &Operation) -> Result<Vec<OrderedStep>, ModelError> {
     for (position, step) in operation.value().as_sequence().ok_or_else(wrong)?.iter().enumerate() {
         let Some([f, key, rest @ ..]) = step.as_sequence() else { return Err(wrong()) };
         match (f.as_text(), rest, operation.completion()) {
-            (Some("put"), [value], _) => steps.push(OrderedStep::Put(key.clone(), in_one_form(value))),
+            (Some("put"), [value], _) => steps.push(OrderedStep::Put(key.clone(), value.clone())),
             (Some("delete"), [] | [Value::Nil], _) => steps.push(OrderedStep::Put(key.clone(), Value::Nil)),
             (Some("get"), _, Completion::Ok { value: result, .. }) => {
                 match result.as_sequence().and_then(|steps| steps.get(position)?.as_sequence()) {
@@ -273,7 +274,7 @@ impl Model for OrderedMap {
             ("get" | "read" | "list", Completion::Ok { value, .. }) => vec![read(operation, value)?],
             ("get" | "read" | "list", _) => return Ok(Meaning::Nothing),
             ("put" | "write", _) => match Keys::of(operation)? {
-                Keys::One(key) => vec![OrderedStep::Put(key, in_one_form(operation.value()))],
+                Keys::One(key) => vec![OrderedStep::Put(key, operation.value().clone())],
                 _ => return Err(shape::wrong_argument(Self::NAME, operation, "a single key")),
             },
             ("delete", _) => vec![delete(operation)?],

@@ -9,28 +9,17 @@
 //! | `write v` | `info` | it may hold `v` from some later time on |
 //! | `cas [a b]` | `ok` | it held `a`, and holds `b` from then on |
 //! | `cas [a b]` | `fail` with the error `precondition-failed` | it held something else than `a` |
+//! | `cas [a b]` | `fail` with the error `not-found` | it held nil |
 //! | `cas [a b]` | `fail` otherwise | nothing |
 //! | `cas [a b]` | `info` | if it holds `a` at some later time, it may hold `b` from then on |
 //!
 //! `r` and `w` are read as `read` and `write`. The initial value is nil unless given.
 //!
-//! # Where programs differ
-//!
-//! **Did a `cas` that failed without an error compare unequal?** To Jepsen and Knossos it says only that it did not happen, whatever the reason.
-//!
-//! **Is a read of nil an observation?** Yes where nil can be: it is the initial value, or somebody writes it. A register
-//! with another initial value never holds it, and programs that read nil from one (Knossos's recorded histories) mean "no
-//! value known": such reads say nothing, unless the answer was that nothing is there ([`Operation::found_nothing`]).
-//!
-//! **Are `{a 1, b 2}` and `{b 2, a 1}` one value?** Yes: systems do not keep the order of maps and sets. A list is the same as a vector.
-//!
-//! The second doubt is about histories of other programs. In one of Labrys's own format every nil that was read is an observation.
-//! It is looked at once for the whole history ([`Model::adapted`]) and stands in the verdict ([`Model::conventions`]). Leaving
-//! out an observation can hide a violation and never invents one.
+//! A read of nil observes that the register is absent. A `cas` that fails without an error only says that it did not happen, as in Knossos.
 
 use labrys_history::{Completion, Operation, Value};
 
-use super::shape::{self, in_one_form};
+use super::shape;
 use crate::class::{Class, Role};
 use crate::model::{Meaning, Model, ModelError};
 
@@ -104,33 +93,18 @@ fn appended(holds: &Value, value: &Value) -> Option<Value> {
     }
 }
 
-fn writes_nil(operation: &Operation) -> bool {
-    match operation.f() {
-        "write" | "w" => operation.value().is_nil(),
-        "cas" => matches!(operation.value().as_sequence(), Some([_, Value::Nil])),
-        _ => false,
-    }
-}
-
-fn reads_nil(operation: &Operation) -> bool {
-    let is_read = matches!(operation.f(), "read" | "r") && !operation.found_nothing();
-    is_read && matches!(operation.completion(), Completion::Ok { value: Value::Nil, .. })
-}
-
 /// The models `register` and `cas-register`.
 #[derive(Clone, Debug)]
 pub struct Register {
     name: &'static str,
     initial: Value,
-    /// Whether a read of nil is an observation.
-    nil_is_answer: bool,
 }
 
 impl Register {
     /// A register of reads and writes that holds `initial`.
     #[must_use]
     pub fn new(initial: Value) -> Register {
-        Register { name: "register", initial: in_one_form(&initial), nil_is_answer: true }
+        Register { name: "register", initial }
     }
 
     /// A register with compare-and-set that holds `initial`.
@@ -154,10 +128,13 @@ impl Register {
         };
         Ok(match operation.completion() {
             Completion::Fail { error, .. } if shape::is_text(error, PRECONDITION_FAILED) => {
-                Meaning::Completed(RegisterCall::CasUnequal(in_one_form(expected)))
+                Meaning::Completed(RegisterCall::CasUnequal(expected.clone()))
+            }
+            Completion::Fail { error, .. } if shape::is_text(error, shape::NOT_FOUND) => {
+                Meaning::Completed(RegisterCall::Read(Value::Nil))
             }
             completion => {
-                let (expected, new) = (in_one_form(expected), in_one_form(new));
+                let (expected, new) = (expected.clone(), new.clone());
                 shape::of_update(completion, RegisterCall::Cas { expected, new })
             }
         })
@@ -176,27 +153,14 @@ impl Model for Register {
         self.initial.clone()
     }
 
-    /// A read of nil says something if nil can be there.
-    fn adapted(&self, operations: &[Operation]) -> Option<Register> {
-        let nil_is_answer =
-            self.initial.is_nil() || operations.iter().any(writes_nil) || !operations.iter().any(reads_nil);
-        Some(Register { nil_is_answer, ..self.clone() })
-    }
-
-    fn conventions(&self) -> Vec<(&'static str, &'static str)> {
-        vec![("convention.read-nil", if self.nil_is_answer { "nothing there" } else { "not known" })]
-    }
-
     fn meaning(&self, operation: &Operation) -> Result<Meaning<RegisterCall>, ModelError> {
         match (operation.f(), operation.completion()) {
-            ("read" | "r", Completion::Ok { value, .. })
-                if self.nil_is_answer || !value.is_nil() || operation.found_nothing() =>
-            {
-                Ok(Meaning::Completed(RegisterCall::Read(in_one_form(value))))
+            ("read" | "r", Completion::Ok { value, .. }) => {
+                Ok(Meaning::Completed(RegisterCall::Read(value.clone())))
             }
             ("read" | "r", _) => Ok(Meaning::Nothing),
             ("write" | "w", completion) => {
-                Ok(shape::of_update(completion, RegisterCall::Write(in_one_form(operation.value()))))
+                Ok(shape::of_update(completion, RegisterCall::Write(operation.value().clone())))
             }
             ("cas", _) if self.has_cas() => self.cas_meaning(operation),
             _ => {

@@ -7,7 +7,7 @@
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
 //! | `read` | `ok v` | `v` is one of the values from the last that this session has seen to the present one, and is seen by it from then on |
-//! | `read` | `fail`, `info`, `ok nil` where nil cannot be | nothing: nobody saw an answer |
+//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
 //! | `write v` | `ok` | it holds `v` from then on, and this session has seen that |
 //! | `write v` | `fail` | nothing: it did not happen |
 //! | `cas [a b]` | `ok` | its present value was `a`, and is `b` from then on; this session has seen that |
@@ -15,7 +15,7 @@
 //! | `cas [a b]` | `fail` otherwise | nothing |
 //! | `write`, `cas` | `info` | the same as `ok` at some later time, or nothing |
 //!
-//! `r` and `w` are read as `read` and `write`. The initial value is nil unless given. Nil can be read if it is that or is written.
+//! `r` and `w` are read as `read` and `write`. The initial value is nil unless given.
 //!
 //! **A value that was written more than once**: a read of it may have seen any of the writes from the last seen one on. Here it is the
 //! earliest: whatever a session may read after it has seen a later one, it may read after the earlier one too.
@@ -94,14 +94,6 @@ impl Model for SessionRegister {
 
     fn init(&self) -> Versions {
         Versions { values: Chain::new().with(self.register.init()), seen: Entries::new() }
-    }
-
-    fn adapted(&self, operations: &[Operation]) -> Option<SessionRegister> {
-        self.register.adapted(operations).map(|register| SessionRegister { register })
-    }
-
-    fn conventions(&self) -> Vec<(&'static str, &'static str)> {
-        self.register.conventions()
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<SessionCall>, ModelError> {
@@ -207,14 +199,9 @@ mod tests {
             match (call.f, call.argument.as_sequence()) {
                 ("read", _) => {
                     let from = seen.get(&call.process).copied().unwrap_or(0);
-                    let mut answers: Vec<(Answer, State)> = (from..values.len())
+                    (from..values.len())
                         .map(|position| (Answer::Ok(values[position].clone()), see(values, position)))
-                        .collect();
-                    if !values[0].is_nil() {
-                        // Nobody writes nil, so it says nothing.
-                        answers.push((Answer::Ok(Value::Nil), (values.clone(), seen.clone())));
-                    }
-                    answers
+                        .collect()
                 }
                 (_, Some([expected, new])) if *expected == values[last] => {
                     vec![(Answer::Ok(call.argument.clone()), write(new))]

@@ -12,7 +12,8 @@
 //! | `add v`, `remove v` | `info` | the same as `ok`, from some later time on, or nothing |
 //! | `contains v` | `ok true`, `ok false`, or `ok [v true]`, `ok [v false]` | whether `v` was in it |
 //! | `read` | `ok` with a set, vector or list | exactly these were in it; one that is listed twice makes the answer wrong |
-//! | `contains v`, `read` | `fail`, `info`, `ok nil` | nothing: nobody saw an answer |
+//! | `contains v`, `read` | `ok nil` | the same as false, or an empty set |
+//! | `contains v`, `read` | `fail`, `info` | nothing: nobody saw an answer |
 //!
 //! The initial members are a set, vector or list; none unless given.
 //!
@@ -177,14 +178,14 @@ impl Set {
             Value::Bool(answer) => {
                 Ok(Meaning::Completed(SetCall::Contains(self.member(operation.value()), *answer)))
             }
-            Value::Nil => Ok(Meaning::Nothing),
+            Value::Nil => Ok(Meaning::Completed(SetCall::Contains(self.member(operation.value()), false))),
             _ => Err(shape::wrong_result(NAME, operation, "true or false", value)),
         }
     }
 
     fn read_meaning(&self, operation: &Operation) -> Result<Meaning<SetCall>, ModelError> {
         match operation.completion() {
-            Completion::Ok { value, .. } if !value.is_nil() => {
+            Completion::Ok { value, .. } => {
                 let members = shape::elements(value)
                     .ok_or_else(|| shape::wrong_result(NAME, operation, "a set, vector or list", value))?;
                 let mut values = members.to_vec();

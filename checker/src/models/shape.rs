@@ -7,6 +7,9 @@ use labrys_history::{Completion, Operation, Process, Text, Value};
 use super::ModelChoiceError;
 use crate::model::{Meaning, ModelError};
 
+/// The error of an operation that found its key absent.
+pub(crate) const NOT_FOUND: &str = "not-found";
+
 /// The most elements of a collection that stand in a description.
 const ELEMENTS_IN_WORDS: usize = 20;
 
@@ -109,26 +112,6 @@ pub(crate) fn process(operation: &Operation) -> Value {
     match operation.process() {
         Process::Client(number) => Value::Int(i64::try_from(*number).unwrap_or(i64::MAX)),
         Process::Named(name) => Value::String(name.clone()),
-    }
-}
-
-/// A value in the form that all have which mean the same: programs return the entries of a map and the elements of a set in another order, and
-/// vectors as lists. What is within a vector stays as it is.
-pub(crate) fn in_one_form(value: &Value) -> Value {
-    match value {
-        Value::List(elements) => Value::Vector(elements.clone()),
-        Value::Set(elements) => {
-            let mut elements: Vec<Value> = elements.iter().map(in_one_form).collect();
-            elements.sort_unstable();
-            Value::set(elements)
-        }
-        Value::Map(entries) => {
-            let entries = entries.iter().map(|(key, value)| (key.clone(), in_one_form(value)));
-            let mut entries: Vec<(Value, Value)> = entries.collect();
-            entries.sort_unstable();
-            Value::map(entries)
-        }
-        _ => value.clone(),
     }
 }
 

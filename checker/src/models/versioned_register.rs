@@ -19,7 +19,7 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::register::PRECONDITION_FAILED;
-use super::shape::{self, field, in_one_form};
+use super::shape::{self, field};
 use crate::model::{Meaning, Model, ModelError};
 
 /// The model `versioned-register`.
@@ -147,7 +147,7 @@ impl VersionedRegister {
     /// Creates a register that holds `initial` at version 0.
     #[must_use]
     pub fn new(initial: &Value) -> VersionedRegister {
-        VersionedRegister { initial: in_one_form(initial), tagged: Arc::default() }
+        VersionedRegister { initial: initial.clone(), tagged: Arc::default() }
     }
 
     fn etag(&self, operation: &Operation, etag: &Value) -> Fact {
@@ -183,7 +183,7 @@ impl VersionedRegister {
     fn read(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
         let after = match operation.completion() {
             Completion::Ok { value, .. } => {
-                let mut facts = vec![Fact::Value(in_one_form(value))];
+                let mut facts = vec![Fact::Value(value.clone())];
                 // Go programs record a zero version with the input of a read.
                 let version = shape::field_in(operation.result_fields(), "version");
                 facts.extend(
@@ -279,7 +279,7 @@ impl Model for VersionedRegister {
         let mut tagged = FxHashMap::default();
         for operation in operations {
             if let Some((etag, value)) = field(operation, "etag").zip(value_after(operation)) {
-                tagged.entry((operation.key().cloned(), etag.clone())).or_insert_with(|| in_one_form(value));
+                tagged.entry((operation.key().cloned(), etag.clone())).or_insert_with(|| value.clone());
             }
         }
         Some(VersionedRegister { tagged: Arc::new(tagged), ..self.clone() })
@@ -287,15 +287,14 @@ impl Model for VersionedRegister {
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<VersionedCall>, ModelError> {
         let write = |f, value: &Value, conditions| {
-            let call =
-                VersionedCall { f, conditions, written: Some(in_one_form(value)), ..Default::default() };
+            let call = VersionedCall { f, conditions, written: Some(value.clone()), ..Default::default() };
             self.update(operation, call)
         };
         match (operation.f(), operation.value().as_sequence()) {
             ("get" | "read", _) => self.read(operation),
             ("put" | "write", _) => write("put", operation.value(), Vec::new()),
             ("delete", _) => write("delete", &Value::Nil, Vec::new()),
-            ("cas", Some([expected, new])) => write("put", new, vec![Fact::Value(in_one_form(expected))]),
+            ("cas", Some([expected, new])) => write("put", new, vec![Fact::Value(expected.clone())]),
             ("cas", _) => Err(shape::wrong_argument(Self::NAME, operation, "a pair [expected new]")),
             _ => Err(shape::unknown_function(Self::NAME, operation, "get, put, cas, delete")),
         }

@@ -61,7 +61,7 @@ impl Kind {
         let (mut are_texts, mut are_vectors, mut has_nil) = (true, true, false);
         let mut note = |written: &Value| {
             are_texts &= matches!(written, Value::String(_) | Value::Nil);
-            are_vectors &= matches!(written, Value::Vector(_) | Value::Nil);
+            are_vectors &= matches!(written, Value::Vector(_) | Value::List(_) | Value::Nil);
             has_nil |= written.is_nil();
         };
         note(initial);
@@ -93,7 +93,7 @@ impl<'v> Text<'v> {
     fn of(value: &'v Value) -> Option<Text<'v>> {
         match value {
             Value::String(text) => Some(Text::Characters(text.as_bytes())),
-            Value::Vector(elements) => Some(Text::Elements(elements)),
+            Value::Vector(elements) | Value::List(elements) => Some(Text::Elements(elements)),
             _ => None,
         }
     }

@@ -80,7 +80,7 @@ fn cost(observation: &Role<'_>) -> usize {
     };
     match observed {
         Value::String(text) => 1 + text.len() / 128,
-        Value::Vector(elements) => 1 + elements.len() / 8,
+        Value::Vector(elements) | Value::List(elements) => 1 + elements.len() / 8,
         _ => 1,
     }
 }
@@ -92,11 +92,16 @@ fn may_show(observation: &Role<'_>, change: &Role<'_>) -> bool {
     };
     match (observed, change) {
         (Value::String(observed), Role::Append(Value::String(text))) => observed.contains(&**text),
-        (Value::Vector(observed), Role::Append(element)) => observed.contains(element),
+        (Value::Vector(observed) | Value::List(observed), Role::Append(element)) => {
+            observed.contains(element)
+        }
         (_, Role::Append(_)) => false,
         (observed, change) => match (observed, written(change)) {
             (Value::String(observed), Some(Value::String(text))) => observed.starts_with(&**text),
-            (Value::Vector(observed), Some(Value::Vector(first))) => observed.starts_with(first),
+            (
+                Value::Vector(observed) | Value::List(observed),
+                Some(Value::Vector(first) | Value::List(first)),
+            ) => observed.starts_with(first),
             (observed, Some(first)) => first.is_nil() || *observed == first,
             (_, None) => true,
         },

@@ -8,13 +8,15 @@
 //!
 //! The initial value is the total, or a map of balances. `{:total 100, :negative-balances true}` allows
 //! negative balances. Without an initial value, the first read determines the total.
+//!
+//! In a run of Labrys, the final reads must also show every acknowledged transfer. Otherwise a system that stores nothing would pass.
 
 use labrys_history::{Completion, Operation, Text, Value};
 
 use super::findings::Findings;
 use crate::check::CheckError;
 use crate::linearizable::Initial;
-use crate::models::{balances, unknown_function, without_balance, wrong_initial, wrong_result};
+use crate::models::{account, balances, unknown_function, without_balance, wrong_initial, wrong_result};
 
 const NAME: &str = "bank";
 
@@ -59,9 +61,6 @@ pub(super) fn check(
             _ => return Err(unknown_function(NAME, operation, "read, transfer").into()),
         }
         let Completion::Ok { value, .. } = operation.completion() else { continue };
-        if value.is_nil() {
-            continue;
-        }
         let balances = balances(value)
             .ok_or_else(|| wrong_result(NAME, operation, "the balances {0 50, 1 50}", value))?;
         findings.observe(1);
@@ -69,6 +68,15 @@ pub(super) fn check(
         {
             findings.add("nil-balance", &[operation], &format!("account {account} has no balance"));
             continue;
+        }
+        if balances.is_empty() && has_transfer_before(operations, operation) {
+            findings.add("nil-balance", &[operation], "a read found no accounts after a successful transfer");
+        }
+        if balances.is_empty() && rules.total.is_none() {
+            continue;
+        }
+        if findings.is_final(operation) {
+            check_final_read(operations, operation, &balances, findings);
         }
         let total = sum(&balances);
         let expected_total = *rules.total.get_or_insert(total);
@@ -88,4 +96,44 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+fn has_transfer_before(operations: &[Operation<'_>], read: &Operation<'_>) -> bool {
+    let is_ok = |operation: &Operation<'_>| matches!(operation.completion(), Completion::Ok { .. });
+    operations.iter().any(|operation| {
+        operation.f() == "transfer" && is_ok(operation) && operation.completed_at() < Some(read.invoked_at())
+    })
+}
+
+/// Checks that each final balance is the initial one, which the read's argument has, plus all acknowledged transfers and possibly
+/// some of those whose outcome is unknown.
+fn check_final_read(
+    operations: &[Operation<'_>],
+    read: &Operation<'_>,
+    found: &[(Text, i64)],
+    findings: &mut Findings,
+) {
+    for (name, initial) in balances(read.value()).unwrap_or_default() {
+        let (mut least, mut most) = (i128::from(initial), i128::from(initial));
+        for transfer in operations.iter().filter(|operation| operation.f() == "transfer") {
+            let is_at =
+                |end: &str| i128::from(transfer.value().get(end).is_some_and(|other| account(other) == name));
+            let change = (is_at("to") - is_at("from"))
+                * i128::from(transfer.value().get("amount").and_then(Value::as_int).unwrap_or(0));
+            match transfer.completion() {
+                Completion::Fail { .. } => {}
+                Completion::Ok { .. } if transfer.completed_at() < Some(read.invoked_at()) => {
+                    (least, most) = (least + change, most + change)
+                }
+                _ => (least, most) = (least + change.min(0), most + change.max(0)),
+            }
+        }
+        let balance = found.iter().find(|(other, _)| *other == name).map_or(0, |(_, balance)| *balance);
+        if !(least..=most).contains(&balance.into()) {
+            let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
+            let message =
+                format!("account {name} ended with {balance}, but the transfers leave it with {expected}");
+            return findings.add("lost-transfer", &[read], &message);
+        }
+    }
 }

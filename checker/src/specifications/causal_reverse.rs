@@ -6,7 +6,7 @@
 //! | `write v` | `ok` | inserts `v`; values are unique |
 //! | `read` | `ok [v …]` | all inserted values |
 //!
-//! A read must not observe a failed write, or one that is invoked after the read completes. O(n log n), where
+//! A read may observe only initial values, and writes that did not fail and were invoked before it completed. O(n log n), where
 //! n counts the writes and all values that were read.
 
 use labrys_history::{Completion, Operation, Value};
@@ -15,7 +15,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::findings::Findings;
 use crate::check::CheckError;
 use crate::linearizable::Initial;
-use crate::models::{elements, unknown_function, wrong_argument, wrong_result};
+use crate::models::{elements, unknown_function, wrong_argument, wrong_initial, wrong_result};
 
 pub(super) const NAME: &str = "causal-reverse";
 
@@ -34,14 +34,15 @@ pub(super) fn is_shown_by(operations: &[Operation<'_>]) -> bool {
 
 pub(super) fn check(
     operations: &[Operation<'_>],
-    _: &Initial,
+    initial: &Initial,
     findings: &mut Findings,
 ) -> Result<(), CheckError> {
+    let held = initial.of(None);
+    let initial: FxHashSet<&Value> =
+        elements(&held).ok_or_else(|| wrong_initial(NAME, "values, such as [1 2]", &held))?.iter().collect();
     let (mut writes, mut numbers) = (Vec::new(), FxHashMap::default());
-    let mut failed: FxHashSet<&Value> = FxHashSet::default();
     for operation in operations.iter().filter(|operation| operation.f() == "write") {
         if matches!(operation.completion(), Completion::Fail { .. }) {
-            failed.insert(operation.value());
             continue;
         }
         if numbers.insert(operation.value(), writes.len()).is_some() {
@@ -74,8 +75,7 @@ pub(super) fn check(
                         Some(&write) if Some(writes[write].invoked_at()) <= operation.completed_at() => {
                             observed.push(write);
                         }
-                        // Part of the initial state.
-                        None if !failed.contains(value) => {}
+                        _ if initial.contains(value) => {}
                         _ => {
                             let message = format!("a read returned {value}, which had not been written");
                             findings.add("unexpected", &[operation], &message);

@@ -13,6 +13,8 @@ const MAX_EXAMPLES: usize = 10;
 pub(super) struct Findings {
     /// The prefix of each message: the independent key being checked.
     pub key: String,
+    /// In a run of Labrys, the index of the event after which the system has recovered and the final reads begin.
+    pub recovered_at: Option<u64>,
     /// Violations by kind, in order of discovery.
     kinds: Vec<Kind>,
     statistics: BTreeMap<String, serde_json::Value>,
@@ -30,6 +32,11 @@ struct Kind {
 }
 
 impl Findings {
+    /// Returns whether `read` is a final read of a run, which must observe every acknowledged write at any consistency level.
+    pub fn is_final(&self, read: &Operation<'_>) -> bool {
+        self.recovered_at.is_some_and(|recovered_at| recovered_at < read.invoke_index())
+    }
+
     /// Records a violation of kind `name` that involves `operations`.
     pub fn add(&mut self, name: &'static str, operations: &[&Operation<'_>], message: &str) {
         let position = self.kinds.iter().position(|kind| kind.name == name).unwrap_or_else(|| {

@@ -3,7 +3,8 @@
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
 //! | `generate` | `ok id` | `id` was generated during the operation |
-//! | `generate` | `ok nil`, `fail`, `info` | ignored: no client received an ID |
+//! | `generate` | `ok nil` | a violation: the ID is missing |
+//! | `generate` | `fail`, `info` | ignored: no client received an ID |
 //!
 //! O(n log n).
 
@@ -19,16 +20,19 @@ use crate::models::unknown_function;
 fn generated<'o, 'h>(
     name: &str,
     operations: &'o [Operation<'h>],
+    findings: &mut Findings,
 ) -> Result<Vec<(&'o Operation<'h>, &'h Value)>, CheckError> {
     let mut generated = Vec::new();
     for operation in operations {
         if operation.f() != "generate" {
             return Err(unknown_function(name, operation, "generate").into());
         }
-        if let Completion::Ok { value, .. } = operation.completion()
-            && !value.is_nil()
-        {
-            generated.push((operation, value));
+        match operation.completion() {
+            Completion::Ok { value: Value::Nil, .. } => {
+                findings.add("missing", &[operation], "generate succeeded without an ID")
+            }
+            Completion::Ok { value, .. } => generated.push((operation, value)),
+            _ => {}
         }
     }
     Ok(generated)
@@ -40,7 +44,7 @@ pub(super) fn check_uniqueness(
     _: &Initial,
     findings: &mut Findings,
 ) -> Result<(), CheckError> {
-    let generated = generated("unique-ids", operations)?;
+    let generated = generated("unique-ids", operations, findings)?;
     findings.observe(generated.len());
     let mut by_id: FxHashMap<&Value, &Operation<'_>> = FxHashMap::default();
     for (operation, id) in generated {
@@ -58,7 +62,7 @@ pub(super) fn check_order(
     _: &Initial,
     findings: &mut Findings,
 ) -> Result<(), CheckError> {
-    let generated = generated("monotonic-ids", operations)?;
+    let generated = generated("monotonic-ids", operations, findings)?;
     findings.observe(generated.len());
     let end = |(number, (operation, _)): (usize, &(&Operation<'_>, &Value))| {
         operation.completed_at().map(|end| (end, number))

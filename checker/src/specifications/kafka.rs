@@ -270,10 +270,7 @@ impl<'h> Logs<'h> {
         };
         match initial {
             // It may be an initial record.
-            Initial::Unknown => {}
-            Initial::NotSaid => findings.mark_unknown(format!(
-                "{message}. If the logs were not empty initially, add --initial unknown. If they were, add --initial nil"
-            )),
+            Initial::Unknown | Initial::Inferred => {}
             Initial::Value(_) | Initial::ByKey(_) => findings.add("unexpected", &involved, &message),
         }
     }

@@ -11,7 +11,7 @@
 //! z without x form a cycle too. The `rw-register` model reports the same anomaly as `G-nonadjacent-item` if
 //! the history contains the writes. O(n) on a valid history, where n counts the keys of all reads.
 
-use labrys_history::{Completion, Operation, Value};
+use labrys_history::{Completion, Operation, Step, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
@@ -46,8 +46,13 @@ pub(super) fn check(
     let (mut observed, mut missed) = (Vec::new(), Vec::new());
     for (read, operation) in operations.iter().enumerate() {
         let Completion::Ok { value, .. } = operation.completion() else { continue };
+        if !value.as_sequence().is_some_and(|steps| steps.iter().all(|step| Step::parse(step).is_some())) {
+            return Err(
+                wrong_result("long-fork", operation, "micro-operations [[f key value] …]", value).into()
+            );
+        }
         let Some(reads) = reads_of(value).filter(|reads| reads.len() > 1) else { continue };
-        findings.observe(1);
+        findings.observe(reads.iter().filter(|(_, value)| !value.is_nil()).count());
         for (key, value) in reads {
             let next = keys.len();
             let number = *numbers.entry(key).or_insert(next);

@@ -17,10 +17,11 @@ mod set_full;
 mod total_queue;
 mod write_skew;
 
-use labrys_history::{History, Operation, Value};
+use labrys_history::{History, Operation, Process, Value};
 
 use crate::check::{CheckError, Checker, Context};
 use crate::linearizable::Initial;
+use crate::preexisting::elements_never_added;
 use crate::verdict::CheckVerdict;
 use findings::Findings;
 
@@ -48,7 +49,7 @@ pub static SPECIFICATIONS: &[SpecificationRow] = &[
     },
     SpecificationRow {
         name: "causal-reverse",
-        description: "write, read of all values: a read that sees a write also sees all earlier writes",
+        description: "write, read of all values: a read that sees a write also sees all earlier writes; --initial VALUES ([])",
         functions: &[],
         check: causal_reverse::check,
     },
@@ -134,7 +135,6 @@ impl Specification {
             let step = argument.first()?.as_sequence().and_then(|step| step.first()?.as_text());
             match (operation.f(), step, argument) {
                 ("txn" | "send" | "poll", Some("send" | "poll"), _) => Some("kafka"),
-                ("read", Some("r" | "read"), _) | ("write", Some("w" | "write"), _) => Some("long-fork"),
                 // The argument is `[key [a b]]` or `[a b]`.
                 ("insert", _, [_, pair]) if is_row(pair.as_sequence().unwrap_or(argument)) => {
                     Some("write-skew")
@@ -156,9 +156,19 @@ impl Checker for Specification {
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let mut findings = Findings::default();
+        findings.recovered_at =
+            history.named(Process::OBSERVER).find(|event| &*event.f == "recovery").map(|event| event.index);
         for (key, operations) in history.by_key() {
             findings.key = key.map_or_else(String::new, |key| format!("key {key}: "));
-            (self.row.check)(&operations, &self.initial.under(key), &mut findings)?;
+            let is_collection =
+                matches!(self.row.name, "causal-reverse" | "record-append" | "set-full" | "total-queue");
+            let initial = match self.initial.under(key) {
+                Initial::Unknown | Initial::Inferred if is_collection => {
+                    Initial::Value(elements_never_added(&operations).into())
+                }
+                initial => initial,
+            };
+            (self.row.check)(&operations, &initial, &mut findings)?;
         }
         Ok(findings.verdict(self.row.name))
     }

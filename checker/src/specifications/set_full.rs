@@ -109,7 +109,7 @@ fn check(
                     (states[number].added, states[number].known) = (Some(operation), known);
                 }
             }
-            ("read", Completion::Ok { value, .. }) if !value.is_nil() => {
+            ("read", Completion::Ok { value, .. }) => {
                 let result = elements(value)
                     .ok_or_else(|| wrong_result(name, operation, "a collection of elements", value))?;
                 reads.push((operation, result));

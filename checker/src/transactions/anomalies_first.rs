@@ -3,9 +3,9 @@
 //! [`Isolation`] requires unique writes, but it is much faster than a linearizability search over whole transactions
 //! ([`crate::Linearizable`]), and its anomalies are easier to read. The search handles the remaining cases.
 
-use labrys_history::{History, Value};
+use labrys_history::History;
 
-use super::{Anomaly, DataModel, Isolation};
+use super::{DataModel, Isolation};
 use crate::check::{CheckError, Checker, Context};
 use crate::linearizable::Initial;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
@@ -21,11 +21,7 @@ impl AnomaliesFirst {
     /// Wraps `search`. `initial` is the initial state of the keys.
     #[must_use]
     pub fn new(initial: Initial, search: Box<dyn Checker>) -> AnomaliesFirst {
-        let initial = match initial {
-            Initial::NotSaid => Initial::Value(Value::Nil),
-            initial => initial,
-        };
-        let is_known = initial != Initial::Unknown;
+        let is_known = matches!(initial, Initial::Value(_) | Initial::ByKey(_));
         let isolation = Isolation { initial, ..Isolation::of(DataModel::RwRegister) };
         AnomaliesFirst { isolation: is_known.then_some(isolation), search }
     }
@@ -39,7 +35,7 @@ impl AnomaliesFirst {
         let is_certain = match verdict.validity {
             Validity::Valid => !context.linearization,
             Validity::Unknown => false,
-            Validity::Invalid => !has_garbage(&verdict),
+            Validity::Invalid => true,
         };
         is_certain.then_some(verdict)
     }
@@ -61,10 +57,4 @@ impl Checker for AnomaliesFirst {
         let searched = self.search.check(history, context)?;
         Ok(decided.filter(|_| searched.validity == Validity::Unknown).unwrap_or(searched))
     }
-}
-
-/// Returns whether there is a garbage read, which another initial state might explain.
-fn has_garbage(verdict: &CheckVerdict) -> bool {
-    let garbage = Anomaly::GarbageRead.to_string();
-    verdict.statistics.get("anomalies").is_none_or(|found| found.get(&garbage).is_some())
 }

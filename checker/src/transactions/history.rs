@@ -468,6 +468,6 @@ pub(super) fn initial_value(initial: &Initial, key: &Value) -> Value {
         }
         Initial::Value(value) => value.clone(),
         Initial::ByKey(by_key) => by_key.get(key).cloned().unwrap_or_default(),
-        Initial::Unknown | Initial::NotSaid => Value::Nil,
+        Initial::Unknown | Initial::Inferred => Value::Nil,
     }
 }

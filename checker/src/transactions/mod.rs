@@ -113,7 +113,7 @@ impl DataModel {
         let is_meant = |data: &DataModel| {
             let mut read = groups.iter().map(|(_, operations)| {
                 let first = operations.iter().take(looked_at).cloned().collect();
-                Transactions::read_steps(*data, first, &Initial::NotSaid)
+                Transactions::read_steps(*data, first, &Initial::Inferred)
             });
             read.all(|transactions| transactions.is_ok())
         };
@@ -129,7 +129,7 @@ impl DataModel {
             let mut steps =
                 operations.iter().filter_map(|operation| operation.value().as_sequence()).flatten();
             let data = if steps.any(is_append) { DataModel::ListAppend } else { DataModel::RwRegister };
-            Transactions::read_steps(data, operations, &Initial::NotSaid).err()
+            Transactions::read_steps(data, operations, &Initial::Inferred).err()
         })
     }
 

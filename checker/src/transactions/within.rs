@@ -175,14 +175,14 @@ fn agrees(data: DataModel, steps: &[Step<'_>], position: u32, before: &[u32]) ->
     true
 }
 
-/// Finds registers from which two different unwritten non-nil values were read: only one can be initial. O(n).
+/// Finds registers from which two different unwritten values were read, nil included: only one can be initial. O(n).
 pub(super) fn find_initial_values(transactions: &Transactions<'_>, findings: &mut Findings) {
     // The first such value of each key, and its reader.
     let mut held: Vec<Option<(u32, &Value)>> = vec![None; transactions.keys.len()];
     for transaction in transactions.with_effect() {
         for step in transactions.steps(transaction).iter().filter(|step| step.action == Action::Read) {
             let version = transactions.versions.get(step.version as usize);
-            if version.is_none_or(|version| version.writer != NONE) {
+            if step.version != INITIAL && version.is_none_or(|version| version.writer != NONE) {
                 continue;
             }
             let (first, value) = *held[step.key as usize].get_or_insert((transaction, step.value));

@@ -1,8 +1,9 @@
 //! Compares the verdicts and evidence of the searches with a brute-force oracle, on many small histories.
 
-use labrys_checker::linearizable::{Algorithm, CONFIGURATIONS_LIMIT, Initial};
+use labrys_checker::linearizable::{Algorithm, CONFIGURATIONS_LIMIT};
 use labrys_checker::verdict::{NonLinearizable, PartitionVerdict, Validity, Verdict};
 use labrys_checker::{CheckConfig, check};
+use labrys_checker::{CheckSpec, spec};
 use labrys_history::Value;
 use labrys_seed::Seed;
 use proptest::prelude::*;
@@ -224,13 +225,17 @@ fn an_unknown_initial_value_is_any_that_explains_the_history() {
             // No operation observes -1.
             (-1..4).any(|initial| brute_force::is_linearizable(&of_key, initial))
         });
-        for initial in [Initial::Unknown, Initial::NotSaid] {
-            let config = CheckConfig::linearizable("cas-register", initial.clone()).unwrap();
-            let validity = check(&history_of(&ops).0, &config).unwrap().validity;
+        for initial in [Some(CheckSpec::UNKNOWN.to_owned()), None] {
+            let spec = CheckSpec {
+                initial: initial.clone(),
+                allow_vacuous: true,
+                ..CheckSpec::of_model("cas-register")
+            };
+            let validity = spec::check(&history_of(&ops).0, &spec, &Default::default()).unwrap().validity;
             let is_right = match validity {
                 Validity::Valid => is_explained,
                 Validity::Invalid => !is_explained,
-                Validity::Unknown => is_explained && initial == Initial::NotSaid,
+                Validity::Unknown => is_explained && initial.is_none(),
             };
             assert!(is_right, "seed {seed}, {initial:?}: {validity:?} {ops:#?}");
             doubtful += u64::from(validity == Validity::Unknown);

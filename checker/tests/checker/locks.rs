@@ -84,13 +84,8 @@ fn the_evidence_has_both_acquisitions_and_the_model_of_locks_brings_the_checker(
     assert_eq!(verdict.reason, what);
     let [Evidence::Broken { events, .. }] = &verdict.evidence[..] else { panic!("{verdict:?}") };
     assert_eq!(events, &[0, 1, 2, 3]);
-    let config = CheckConfig::linearizable("fenced-register", None).unwrap();
-    let verdict = check(&twice, &config).unwrap();
-    let validities: Vec<(&str, Validity)> =
-        verdict.checks.iter().map(|check| (check.checker.as_str(), check.validity)).collect();
-    assert_eq!(validities, [("linearizable", Valid), ("locks-exclude", Invalid)]);
-    let of_another_program = config.of_another_program(true);
-    assert_eq!(check(&twice, &of_another_program).unwrap().checks[1].validity, Valid);
+    let spec = labrys_checker::CheckSpec::of_model("fenced-register");
+    assert_eq!(labrys_checker::spec::checker_names(&spec).unwrap(), ["linearizable", "locks-exclude"]);
 }
 
 /// A lock that processes acquire and release at single moments. It lasts `lasts` thousandths of its time.

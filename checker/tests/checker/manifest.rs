@@ -4,12 +4,11 @@
 //! shown otherwise, by hand.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use labrys_checker::verdict::{MinimalHistory, Validity};
-use labrys_checker::{CheckConfig, check};
-use labrys_history::{History, ReadOptions, Value, read_history, read_value};
+use labrys_checker::spec::{self, CheckSpec, NilRead};
+use labrys_checker::verdict::{MinimalHistory, Validity, Verdict};
+use labrys_history::{ReadOptions, Value, read_history, read_value};
 
 use crate::support::brute_force::{Timed, is_linearizable_by};
 use crate::support::proofs;
@@ -22,10 +21,9 @@ struct Row {
     verdict: String,
 }
 
-/// The directory with the histories, if this machine has it.
-fn directory() -> Option<PathBuf> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
-    directory.join("MANIFEST.tsv").exists().then_some(directory)
+/// The directory with the histories.
+fn directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories")
 }
 
 #[expect(clippy::disallowed_methods, reason = "the test reads files so that the checker need not")]
@@ -57,20 +55,25 @@ fn unquoted(field: &str) -> String {
     }
 }
 
-fn read(row: &Row) -> History {
-    let report = read_history(&row.file, ReadOptions::default());
-    report.unwrap_or_else(|error| panic!("{error}")).history
+fn verdict(row: &Row) -> Verdict {
+    let history =
+        read_history(&row.file, &ReadOptions::default()).unwrap_or_else(|error| panic!("{error}")).history;
+    // Knossos's recorded histories start from 0, and use nil for a read without a result.
+    let nil_read = (row.initial == Value::Int(0)).then_some(NilRead::Any);
+    let spec = CheckSpec {
+        initial: Some(row.initial.to_string()),
+        nil_read,
+        allow_vacuous: true,
+        ..CheckSpec::of_model(&row.model)
+    };
+    spec::check(&history, &spec, &Default::default())
+        .unwrap_or_else(|error| panic!("{}: {error}", row.file.display()))
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
 fn every_row_of_the_manifest_about_linearizability_has_its_verdict() {
-    let Some(directory) = directory() else {
-        // Not the macro, whose words a test that passes keeps to itself.
-        let skipped = "SKIPPED: the manifest of checker/tests, for there is no ../shared/histories beside this checkout\n";
-        let _ = std::io::stderr().write_all(skipped.as_bytes());
-        return;
-    };
-    let rows = rows(&directory);
+    let rows = rows(&directory());
     assert!(rows.len() > 90, "the manifest has {} rows about linearizability", rows.len());
     let models: BTreeSet<&str> = rows.iter().map(|row| row.model.as_str()).collect();
     assert!(
@@ -79,10 +82,7 @@ fn every_row_of_the_manifest_about_linearizability_has_its_verdict() {
     );
     let mut wrong = Vec::new();
     for row in &rows {
-        let config = CheckConfig::linearizable(&row.model, Some(row.initial.clone())).unwrap();
-        let config = config.of_another_program(true);
-        let verdict =
-            check(&read(row), &config).unwrap_or_else(|error| panic!("{}: {error}", row.file.display()));
+        let verdict = verdict(row);
         let word = match verdict.validity {
             Validity::Valid => "valid",
             Validity::Unknown => "unknown",
@@ -139,15 +139,14 @@ fn is_linearizable(minimal: &MinimalHistory, initial: &Value) -> bool {
     is_linearizable_by(step, &timed, initial)
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
 fn every_invalid_row_has_a_minimal_counterexample_that_brute_force_confirms() {
-    let Some(directory) = directory() else { return };
     let mut sizes = Vec::new();
     let mut models = BTreeSet::new();
-    for row in rows(&directory).iter().filter(|row| row.verdict == "invalid") {
+    for row in rows(&directory()).iter().filter(|row| row.verdict == "invalid") {
         let name = row.file.display();
-        let config = CheckConfig::linearizable(&row.model, Some(row.initial.clone())).unwrap();
-        let verdict = check(&read(row), &config.of_another_program(true)).unwrap();
+        let verdict = verdict(row);
         let proof = proofs(&verdict)[0].1;
         let minimal =
             proof.minimal.as_ref().unwrap_or_else(|| panic!("{name} has no minimal counterexample"));

@@ -4,6 +4,7 @@ use labrys_checker::linearizable::Initial;
 use labrys_checker::models::{PRECONDITION_FAILED, Register, RegisterCall};
 use labrys_checker::verdict::Validity;
 use labrys_checker::{CheckConfig, Meaning, Model, ModelError, check};
+use labrys_checker::{CheckSpec, spec};
 use labrys_history::{Event, History, Value};
 
 use crate::support::mini;
@@ -84,50 +85,18 @@ fn a_cas_without_a_pair_is_named_with_what_it_has() {
 }
 
 #[test]
-fn the_history_shows_whether_nil_is_a_value() {
-    for (text, initial, expected) in [
-        ("1 inv r; 1 ok nil", Value::Nil, "nothing there"),
-        ("1 inv r; 1 ok 0", Value::Int(0), "nothing there"),
-        ("1 inv r; 1 ok nil", Value::Int(0), "not known"),
-        ("1 inv r; 1 ok nil; 2 inv wnil; 2 ok", Value::Int(0), "nothing there"),
-        ("1 inv r; 1 ok nil; 2 inv c1>nil; 2 ok", Value::Int(0), "nothing there"),
-    ] {
-        let config = CheckConfig::linearizable("cas-register", Some(initial)).unwrap();
-        let verdict = check(&mini::history(text), &config.of_another_program(true)).unwrap();
-        assert_eq!(verdict.checks[0].statistics["convention.read-nil"], expected, "{text}");
-    }
-}
-
-#[test]
-fn in_our_own_format_nothing_read_is_what_was_read() {
-    let validity = |foreign| {
-        let config = CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap();
-        let history = mini::history("0 inv w1; 0 ok; 1 inv r; 1 ok nil");
-        check(&history, &config.of_another_program(foreign)).unwrap().validity
-    };
-    assert_eq!((validity(false), validity(true)), (Validity::Invalid, Validity::Valid));
-}
-
-#[test]
-fn what_one_key_shows_of_a_convention_holds_for_all_whatever_they_held_at_first() {
-    let verdict = |text: &str| {
-        let config = CheckConfig::linearizable("cas-register", Initial::NotSaid).expect("a register");
-        check(&mini::history(text), &config.of_another_program(true)).expect("a verdict")
-    };
-    let cas = "0 inv x:r; 0 ok 5; 0 inv x:c5>6; 0";
-    assert_eq!(verdict(&format!("{cas} fail")).validity, Validity::Valid);
-    assert_eq!(verdict(&format!("{cas} unequal")).validity, Validity::Invalid, "5 was there");
-    // Only y has a read without an answer.
-    let text = "0 inv x:r; 0 ok 9; 1 inv y:r; 1 ok 5; 1 inv y:r; 1 ok nil";
-    assert_eq!(verdict(text).checks[0].statistics["convention.read-nil"], "not known");
-    let text = "0 inv x:r; 0 ok 9; 1 inv y:r; 1 ok nil";
-    assert_eq!(verdict(text).checks[0].statistics["convention.read-nil"], "nothing there");
+fn a_read_of_nil_is_an_observation() {
+    let config = CheckConfig::linearizable("cas-register", Some(Value::Int(0))).unwrap();
+    assert_eq!(
+        check(&mini::history("0 inv w1; 0 ok; 1 inv r; 1 ok nil"), &config).unwrap().validity,
+        Validity::Invalid
+    );
 }
 
 #[test]
 fn what_a_failed_write_tried_to_write_was_not_there_before() {
     let verdict = |text: &str| {
-        let config = CheckConfig::linearizable("register", Initial::NotSaid).expect("a register");
+        let config = CheckConfig::linearizable("register", Initial::Inferred).expect("a register");
         check(&mini::history(text), &config).expect("a verdict")
     };
     let visible = verdict("0 inv w1; 0 fail timed-out; 1 inv r; 1 ok 1");
@@ -140,7 +109,7 @@ fn what_a_failed_write_tried_to_write_was_not_there_before() {
 #[test]
 fn what_a_failed_append_tried_to_append_was_not_there_before() {
     let validity = |text: &str| {
-        let config = CheckConfig::linearizable("list", Initial::NotSaid).expect("a list");
+        let config = CheckConfig::linearizable("list", Initial::Inferred).expect("a list");
         check(&mini::history(text), &config).expect("a verdict").validity
     };
     assert_eq!(validity("0 inv append 1; 0 fail; 1 inv read; 1 ok [1]"), Validity::Invalid);
@@ -152,14 +121,14 @@ fn a_value_that_operations_write_was_there_before_only_if_the_user_does_not_excl
     for (model, text, unknown, not_said) in [
         ("register", "0 inv r; 0 ok 0; 0 inv w3; 0 ok; 0 inv w0; 0 ok", Validity::Valid, Validity::Unknown),
         ("register", "0 inv w3; 0 ok; 0 inv r; 0 ok 0", Validity::Invalid, Validity::Invalid),
-        ("cas-register", "0 inv c2>2; 0 ok", Validity::Valid, Validity::Valid),
+        ("cas-register", "0 inv c2>2; 0 ok", Validity::Valid, Validity::Unknown),
         ("cas-register", "0 inv c0>1; 0 info; 1 inv r; 1 ok 1", Validity::Valid, Validity::Unknown),
-        ("list", "0 inv append 1; 0 ok; 1 inv read; 1 ok [5 1]", Validity::Valid, Validity::Invalid),
+        ("list", "0 inv append 1; 0 ok; 1 inv read; 1 ok [5 1]", Validity::Valid, Validity::Unknown),
     ] {
-        for (initial, expected) in [(Initial::Unknown, unknown), (Initial::NotSaid, not_said)] {
-            let config = CheckConfig::linearizable(model, initial.clone()).unwrap();
-            let verdict = check(&mini::history(text), &config.of_another_program(true)).unwrap();
-            assert_eq!(verdict.validity, expected, "{text}, {initial:?}: {verdict:#?}");
+        for (initial, expected) in [(Some(CheckSpec::UNKNOWN.to_owned()), unknown), (None, not_said)] {
+            let spec = CheckSpec { initial, allow_vacuous: true, ..CheckSpec::of_model(model) };
+            let verdict = spec::check(&mini::history(text), &spec, &Default::default()).unwrap();
+            assert_eq!(verdict.validity, expected, "{text}, {spec:?}: {verdict:#?}");
         }
     }
 }

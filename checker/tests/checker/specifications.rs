@@ -90,8 +90,7 @@ fn causal_reverse_requires_all_earlier_writes() {
     assert_found("causal-reverse", &format!("{writes}\n 2 read → [1]\n 2 read → [1 2]"), "");
     assert_found("causal-reverse", &format!("{writes}\n 2 read → [2]"), "1 missing");
     assert_found("causal-reverse", "0 write 1 → info\n 1 write 2 → ok\n 2 read → [2]", "");
-    // 7 is an initial value.
-    assert_found("causal-reverse", &format!("{writes}\n 2 read → [1 2 7]"), "");
+    assert_found("causal-reverse", &format!("{writes}\n 2 read → [1 2 7]"), "1 unexpected");
     assert_found("causal-reverse", "0 write 1 → ok\n 1 write 2 → fail\n 2 read → [1 2]", "1 unexpected");
     assert_found("causal-reverse", &format!("2 read → [1]\n {writes}"), "1 unexpected");
 }
@@ -149,7 +148,7 @@ fn ids_are_unique_or_monotonic() {
     let ids = "0 generate → 5\n 1 generate → 7\n 0 generate → 6";
     assert_found("unique-ids", ids, "");
     assert_found("unique-ids", &format!("{ids}\n 1 generate → 5"), "1 duplicated");
-    assert_found("unique-ids", &format!("{ids}\n 1 generate → nil\n 1 generate → nil"), "");
+    assert_found("unique-ids", &format!("{ids}\n 1 generate → nil\n 1 generate → nil"), "2 missing");
     assert_found("monotonic-ids", ids, "1 reordered");
     assert_found("monotonic-ids", "0 generate → 5\n 1 generate → 7", "");
 }
@@ -229,10 +228,10 @@ fn an_unsent_record_may_be_initial_only_before_the_first_send() {
     let checked = |records: &str| {
         let sent = "0 send [[:send 0 5]] → [[:send 0 [3 5]]]";
         let ops = parse(&format!("{sent}\n 1 poll [[:poll]] → [[:poll {{0 {records}}}]]"));
-        [Initial::Unknown, Initial::NotSaid, Initial::Value(Value::Nil)]
+        [Initial::Unknown, Initial::Inferred, Initial::Value(Value::Nil)]
             .map(|initial| check_operations("kafka", initial, &ops).validity)
     };
-    assert_eq!(checked("[[2 7] [3 5]]"), [Validity::Valid, Validity::Unknown, Validity::Invalid]);
+    assert_eq!(checked("[[2 7] [3 5]]"), [Validity::Valid, Validity::Valid, Validity::Invalid]);
     assert_eq!(checked("[[3 5] [4 7]]"), [Validity::Invalid; 3]);
 }
 
@@ -264,11 +263,10 @@ fn records_at_the_end_of_a_log_that_were_never_polled_may_be_lost() {
 fn the_checker_is_detected_from_the_arguments() {
     let shown_by = |text: &str| {
         let text = format!("{{:process 0, :type :invoke, {text}}}\n{{:process 0, :type :ok, {text}}}");
-        let report = read_bytes(text.as_bytes(), Path::new("history.edn"), ReadOptions::default());
+        let report = read_bytes(text.as_bytes(), Path::new("history.edn"), &ReadOptions::default());
         Specification::shown_by(&report.expect("a history").history.operations())
     };
     assert_eq!(shown_by(":f :send, :value [[:send 0 5]]"), Some("kafka"));
-    assert_eq!(shown_by(":f :read, :value [[:r 0 nil] [:r 1 nil]]"), Some("long-fork"));
     assert_eq!(shown_by(":f :insert, :value [9 [nil 2]]"), Some("write-skew"));
     for other in [":f :txn, :value [[:r 0 nil]]", ":f :write, :value [1 2]", ":f :insert, :value 7"] {
         assert_eq!(shown_by(other), None, "{other}");
@@ -443,7 +441,7 @@ fn histories_of_elle_cli_have_their_verdicts() {
         ("set_full.json", "set-full", Validity::Valid),
     ];
     for (file, name, validity) in expected.into_iter().filter(|(file, ..)| directory.join(file).exists()) {
-        let history = read_history(directory.join(file), ReadOptions::default()).expect("a history").history;
+        let history = read_history(directory.join(file), &ReadOptions::default()).expect("a history").history;
         let config = CheckConfig::linearizable(name, None).expect("a specification");
         let verdict = check(&history, &config).unwrap_or_else(|error| panic!("{file}: {error}"));
         assert_eq!(verdict.validity, validity, "{file}: {verdict:#?}");

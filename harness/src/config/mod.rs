@@ -21,7 +21,6 @@ mod simulation;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_checker::invariants::Available;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_nemesis::{DiskKind, FaultList};
@@ -354,16 +353,6 @@ impl TestConfig {
     pub fn to_toml(&self) -> String {
         secrets::to_concealed_toml(self)
             .unwrap_or_else(|error| unreachable!("a configuration is always TOML: {error}"))
-    }
-
-    pub fn availability(&self) -> Available {
-        let limit = |duration: Duration| Some(duration).filter(|duration| !duration.is_zero());
-        Available {
-            longest: limit(self.max_outage),
-            most_percent: Some(f64::from(self.max_outage_percent)).filter(|percent| *percent < 100.0),
-            recovery: limit(self.max_recovery),
-            least_success_percent: Some(f64::from(self.min_success_percent)).filter(|percent| *percent > 0.0),
-        }
     }
 
     pub fn threads(&self) -> usize {

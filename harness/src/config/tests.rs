@@ -64,10 +64,11 @@ fn options_round_trip_through_toml() {
 
 #[test]
 fn availability_is_checked_only_with_a_limit() {
-    assert!(!config("").availability().is_limited());
-    let limits = config("max-recovery = '5s'\nmin-success-percent = 95").availability();
-    assert_eq!((limits.recovery, limits.least_success_percent), (Some(Duration::from_secs(5)), Some(95.0)));
-    assert!(limits.is_limited() && limits.longest.is_none() && limits.most_percent.is_none());
+    let limits = |text: &str| crate::verdict::spec_of(&config(text)).expect("a specification").availability;
+    assert_eq!(limits(""), Default::default());
+    let limits = limits("max-recovery = '5s'\nmin-success-percent = 95");
+    assert_eq!((limits.max_recovery_ms, limits.min_success_percent), (Some(5_000), Some(95)));
+    assert_eq!((limits.max_outage_ms, limits.max_outage_percent), (None, None));
 }
 
 #[test]

@@ -208,7 +208,7 @@ fn the_recorded_history_is_well_formed() {
     assert!(ok > 1_000 && fail > 50 && info > 50, "{ok} {fail} {info}");
 
     let options = labrys_history::ReadOptions::default();
-    let loaded = labrys_history::read_history(&file, options).expect("the history is valid");
+    let loaded = labrys_history::read_history(&file, &options).expect("the history is valid");
     let operations = loaded.history.operations();
     assert_eq!(operations.len() as u64, ok + fail + info);
     assert!(operations.iter().all(|operation| operation.completion().index().is_some()));

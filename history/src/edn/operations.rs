@@ -4,11 +4,11 @@ use memchr::memchr;
 
 use super::field;
 use super::parser::Parser;
+use crate::diagnostic::{Diagnostic, visible};
+use crate::event::{process, unsigned};
 use crate::foreign::ForeignEvent;
 use crate::names::Names;
 use crate::parts::{Part, probable_starts, read_items};
-use crate::record::{process, unsigned};
-use crate::remark::{Remark, visible};
 use crate::times::{self, Time};
 use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 
@@ -21,7 +21,7 @@ pub(crate) fn read_operations(
     text: &str,
     offset: usize,
     part_bytes: usize,
-) -> impl Iterator<Item = Result<(usize, ForeignEvent), Remark>> {
+) -> impl Iterator<Item = Result<(usize, ForeignEvent), Diagnostic>> {
     let mut first = Operations::new(text, offset, Frame::Unknown);
     let starts = match first.find_next() {
         Ok(Some(start)) => {
@@ -66,7 +66,7 @@ impl<'a> Operations<'a> {
     }
 
     /// Goes to the next operation, if there is one, and returns the place where it begins.
-    fn find_next(&mut self) -> Result<Option<usize>, Remark> {
+    fn find_next(&mut self) -> Result<Option<usize>, Diagnostic> {
         if self.frame == Frame::Unknown {
             self.frame = match self.parser.peek_or_end(MAX_DEPTH)? {
                 Some(b'[') => Frame::Collection(b']'),
@@ -97,7 +97,7 @@ impl<'a> Operations<'a> {
     }
 
     /// An operation map, perhaps with the tag of its record type, which says nothing.
-    fn operation(&mut self) -> Result<ForeignEvent, Remark> {
+    fn operation(&mut self) -> Result<ForeignEvent, Diagnostic> {
         self.parser.take_reached_bottom();
         self.parser.tag();
         if self.parser.peek(MAX_DEPTH)? != b'{' {
@@ -116,7 +116,7 @@ impl<'a> Operations<'a> {
         Ok(event)
     }
 
-    fn field(&mut self, event: &mut ForeignEvent, seen: &mut u16) -> Result<(), Remark> {
+    fn field(&mut self, event: &mut ForeignEvent, seen: &mut u16) -> Result<(), Diagnostic> {
         if self.parser.peek(MAX_DEPTH)? != b':' {
             return Err(self.parser.unexpected("a keyword, the name of a field, or `}`"));
         }
@@ -148,7 +148,7 @@ impl<'a> Operations<'a> {
         Ok(())
     }
 
-    fn kind(&mut self) -> Result<EventKind, Remark> {
+    fn kind(&mut self) -> Result<EventKind, Diagnostic> {
         const EXPECTED: &str = ":invoke, :ok, :fail or :info";
         if self.parser.peek(MAX_DEPTH)? != b':' {
             return Err(self.parser.unexpected(EXPECTED));
@@ -159,7 +159,7 @@ impl<'a> Operations<'a> {
             .ok_or_else(|| error(start, format!("expected {EXPECTED}, found `:{}`", visible(name))))
     }
 
-    fn function(&mut self) -> Result<Option<Text>, Remark> {
+    fn function(&mut self) -> Result<Option<Text>, Diagnostic> {
         if self.parser.peek(MAX_DEPTH)? == b':' {
             let name = self.parser.keyword()?;
             return Ok(Some(self.names.intern(name)));
@@ -173,7 +173,7 @@ impl<'a> Operations<'a> {
         })
     }
 
-    fn process(&mut self) -> Result<Option<Process>, Remark> {
+    fn process(&mut self) -> Result<Option<Process>, Diagnostic> {
         let (start, value) = self.parser.value_and_start()?;
         match process(&value, &self.names) {
             None if !value.is_nil() => {
@@ -183,13 +183,13 @@ impl<'a> Operations<'a> {
         }
     }
 
-    fn time(&mut self) -> Result<Option<Time>, Remark> {
+    fn time(&mut self) -> Result<Option<Time>, Diagnostic> {
         let (start, value) = self.parser.value_and_start()?;
         Time::of(&value).ok_or_else(|| error(start, format!("expected {}", times::EXPECTED)))
     }
 
     /// An integer; nothing for nil and for negative ones, which Jepsen writes for "not known".
-    fn integer(&mut self, expected: &str) -> Result<Option<u64>, Remark> {
+    fn integer(&mut self, expected: &str) -> Result<Option<u64>, Diagnostic> {
         let (start, value) = self.parser.value_and_start()?;
         match &value {
             Value::Nil => Ok(None),
@@ -199,7 +199,7 @@ impl<'a> Operations<'a> {
     }
 
     /// `[["name" value] …]`.
-    fn escaped_extra(&mut self, event: &mut ForeignEvent) -> Result<(), Remark> {
+    fn escaped_extra(&mut self, event: &mut ForeignEvent) -> Result<(), Diagnostic> {
         self.parser.expect(b'[', MAX_DEPTH)?;
         while self.parser.peek(MAX_DEPTH)? != b']' {
             self.parser.expect(b'[', MAX_DEPTH)?;
@@ -214,8 +214,8 @@ impl<'a> Operations<'a> {
 }
 
 /// An error at a place that the parser has left. It is made only where there is one: texts for each field would take most of the time.
-fn error(offset: usize, message: impl Into<String>) -> Remark {
-    Remark { offset, message: message.into() }
+fn error(offset: usize, message: impl Into<String>) -> Diagnostic {
+    Diagnostic { offset, message: message.into() }
 }
 
 /// The fields of an operation that are not extra.

@@ -4,11 +4,11 @@ use memchr::{memchr, memchr2};
 use rustc_hash::FxHashMap;
 
 use super::{atom, tag};
+use crate::diagnostic::{Diagnostic, unexpected, visible};
 use crate::json::too_deep;
-use crate::remark::{Remark, unexpected, visible};
 use crate::{Items, MAX_DEPTH, Text, Value};
 
-type Parsed<T> = Result<T, Remark>;
+type Parsed<T> = Result<T, Diagnostic>;
 
 /// So many micro-operations are remembered: those of some hundred transactions, which fit the processor's cache.
 const MOST_RECENT_STEPS: usize = 1 << 11;
@@ -169,12 +169,12 @@ impl<'a> Parser<'a> {
     }
 
     /// The error `message` here.
-    pub(super) fn error(&self, message: impl Into<String>) -> Remark {
-        Remark { offset: self.offset, message: message.into() }
+    pub(super) fn error(&self, message: impl Into<String>) -> Diagnostic {
+        Diagnostic { offset: self.offset, message: message.into() }
     }
 
     /// The error that something else than `expected` stands here.
-    pub(super) fn unexpected(&self, expected: &str) -> Remark {
+    pub(super) fn unexpected(&self, expected: &str) -> Diagnostic {
         unexpected(self.text, self.offset, expected)
     }
 

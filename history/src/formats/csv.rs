@@ -1,8 +1,13 @@
-//! A table of any program, whose rows are [`crate::record`]s.
+//! Tables with a header, whose rows are [`crate::record`]s. Commas, semicolons or tabs separate the cells.
+
+use csv::{ReaderBuilder, StringRecord, Trim};
 
 use super::Row;
-use crate::read::{Order, Reader};
-use crate::record::{Table, is_table};
+use crate::diagnostic::Diagnostic;
+use crate::json::parse_value;
+use crate::read::Reader;
+use crate::record::Interpreter;
+use crate::{Text, Value, is_field_name, read_value};
 
 pub(super) static ROW: Row = Row {
     name: "csv",
@@ -12,13 +17,88 @@ pub(super) static ROW: Row = Row {
     read,
 };
 
-fn read(reader: &mut Reader<'_>) -> Order {
-    let table = Table::new(reader.utf8()?, reader.range.start);
-    let mut table = table.map_err(|error| reader.syntax(error))?;
-    let order = reader.records(|| table.next_record())?;
-    if let Some(offset) = table.cut_off {
-        let message = "the last cell is empty here only, and no line break follows: the file may be cut off, and this line can be dropped";
-        reader.warn(offset, message);
+fn header(text: &[u8]) -> &[u8] {
+    text.split(|byte| *byte == b'\n').next().unwrap_or_default()
+}
+
+fn occurrences(line: &[u8], separator: u8) -> usize {
+    memchr::memchr_iter(separator, line).count()
+}
+
+/// Returns the separator that is most frequent in the header.
+fn separator(text: &[u8]) -> u8 {
+    [b'\t', b';', b',']
+        .into_iter()
+        .max_by_key(|separator| occurrences(header(text), *separator))
+        .unwrap_or(b',')
+}
+
+/// Returns whether the first line has at least three columns, one of them with a standard name.
+fn is_table(text: &[u8]) -> bool {
+    let separator = separator(text);
+    let is_standard =
+        |name: &[u8]| is_field_name(String::from_utf8_lossy(name).trim_matches(['"', ' ', '\r']));
+    occurrences(header(text), separator) >= 2
+        && header(text).split(|byte| *byte == separator).any(is_standard)
+}
+
+fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+    let start = reader.range.start;
+    let text = &reader.utf8()?.as_bytes()[start..];
+    let separator = separator(text);
+    let mut table = ReaderBuilder::new().delimiter(separator).trim(Trim::All).from_reader(text);
+    let header = table.headers().map_err(|error| diagnostic(&error, start))?.clone();
+    check_quotes(&header, separator, start)?;
+    let columns: Vec<Text> = header.iter().map(Text::from).collect();
+    let (mut interpreter, mut row) = (Interpreter::default(), StringRecord::new());
+    while table.read_record(&mut row).map_err(|error| diagnostic(&error, start))? {
+        let offset = start + row.position().map_or(0, |position| position.byte() as usize);
+        check_quotes(&row, separator, offset)?;
+        let cells = columns.iter().zip(&row).filter(|(_, cell)| !cell.is_empty());
+        let fields = cells.map(|(name, cell)| (name.clone(), value(cell))).collect();
+        let record = interpreter
+            .interpret(fields, reader.options)
+            .map_err(|message| Diagnostic { offset, message })?;
+        reader.push_record(record, offset)?;
     }
-    Ok(order)
+    Ok(())
+}
+
+/// Fails if a quoted cell contains a line that could be a row: a stray quote would otherwise swallow operations.
+fn check_quotes(row: &StringRecord, separator: u8, offset: usize) -> Result<(), Diagnostic> {
+    let has_row = |cell: &str| {
+        cell.lines().skip(1).any(|line| occurrences(line.as_bytes(), separator) + 1 >= row.len())
+    };
+    if row.iter().any(has_row) {
+        return Err(Diagnostic::new(
+            offset,
+            "a quoted cell of this row contains further rows. Close or remove its quote",
+        ));
+    }
+    Ok(())
+}
+
+fn diagnostic(error: &csv::Error, start: usize) -> Diagnostic {
+    let message = match error.kind() {
+        csv::ErrorKind::UnequalLengths { expected_len, len, .. } => {
+            format!("expected a row of {expected_len} cells, as the header has, found {len}")
+        }
+        _ => format!("expected a table: {error}"),
+    };
+    Diagnostic::new(start + error.position().map_or(0, |position| position.byte() as usize), message)
+}
+
+/// Parses a cell as JSON or EDN. Anything else is a string.
+fn value(cell: &str) -> Value {
+    let value = match cell {
+        // The null of SQL, Clojure, Python, Go and PostgreSQL's COPY.
+        "null" | "NULL" | "nil" | "None" | "<nil>" | r"\N" => Some(Value::Nil),
+        "true" | "True" | "TRUE" => Some(Value::Bool(true)),
+        "false" | "False" | "FALSE" => Some(Value::Bool(false)),
+        _ if cell.starts_with(['[', '{', ':']) => parse_value(cell).or_else(|| read_value(cell).ok()),
+        // Hexadecimal IDs such as 12e4 are not numbers.
+        _ if cell.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)) => parse_value(cell),
+        _ => None,
+    };
+    value.unwrap_or_else(|| Value::string(cell))
 }

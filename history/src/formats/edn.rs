@@ -1,9 +1,10 @@
 //! Jepsen's operation maps in [`crate::edn`].
 
 use super::Row;
+use crate::diagnostic::Diagnostic;
 use crate::edn::read_operations;
 use crate::parts::PART_BYTES;
-use crate::read::{Order, Reader};
+use crate::read::Reader;
 
 pub(super) static ROW: Row = Row {
     name: "edn",
@@ -13,7 +14,10 @@ pub(super) static ROW: Row = Row {
     read,
 };
 
-fn read(reader: &mut Reader<'_>) -> Order {
-    let mut operations = read_operations(reader.utf8()?, reader.range.start, PART_BYTES);
-    reader.foreign(|| operations.next())
+fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+    for operation in read_operations(reader.utf8()?, reader.range.start, PART_BYTES) {
+        let (offset, event) = operation?;
+        reader.push_event(event, offset)?;
+    }
+    Ok(())
 }

@@ -1,21 +1,20 @@
-//! Jepsen's logs of operations, with a line each: process, type, function, value and perhaps an error, separated by tabs or blanks.
+//! Jepsen's logs, with one event per line: process, type, function, value and an optional error, separated by tabs or spaces.
 //!
 //! - `history.txt` has nothing else: `3<TAB>:invoke<TAB>:read<TAB>nil`.
-//! - `jepsen.log` has them behind `jepsen.util` and whatever the logger puts before it.
+//! - `jepsen.log` has them after the logger's name, `jepsen.util` or `jepsen.print`. Other loggers' lines are metadata.
 //!
-//! All columns are EDN but the error, which Jepsen prints for people: what is not one EDN value is a text. So is the value of a process
-//! that is not a client. A client's `:fail` or `:info` whose value is a keyword (`:timed-out`) carries an error and no value. There are
-//! no times and no indices: both are the position of the operation. Lines that are not operations are skipped and counted.
+//! All columns are EDN, except that errors and the nemesis's values may be plain text. If the value of a client's `:fail` or `:info` is a
+//! keyword, such as `:timed-out`, it is the error. There are no times and no indices.
 
 use memchr::{memchr, memmem};
 
 use super::Row;
+use crate::diagnostic::Diagnostic;
 use crate::edn::Parser;
+use crate::event::process;
 use crate::foreign::ForeignEvent;
 use crate::names::Names;
-use crate::read::{Order, Reader};
-use crate::record::process;
-use crate::remark::Remark;
+use crate::read::Reader;
 use crate::{EventKind, MAX_DEPTH, Value, read_value};
 
 pub(super) static ROW: Row = Row {
@@ -26,24 +25,34 @@ pub(super) static ROW: Row = Row {
     read,
 };
 
-fn read(reader: &mut Reader<'_>) -> Order {
+fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
     let mut log = Log::new(reader.utf8()?, reader.range.start);
-    let order = reader.foreign(|| log.next_operation());
-    if log.skipped > 0 {
-        reader.warn(0, format!("lines that are no operations were skipped: {}", log.skipped));
+    while let Some(operation) = log.next_operation() {
+        let (offset, event) = operation?;
+        reader.push_event(event, offset)?;
     }
-    order
+    Ok(())
 }
 
-/// What the line of an operation has in `jepsen.log`.
-const MARK: &str = "jepsen.util";
+/// The loggers that print operations: the second in versions since 2026.
+const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
-/// Whether `text` looks like a log: it has the mark, or its first line with a word is an operation.
+/// Returns whether `text` names one of the loggers, or its first line is an operation.
 fn is_log(text: &[u8]) -> bool {
     let is_blank = |line: &&[u8]| line.iter().all(u8::is_ascii_whitespace);
     let first = text.split(|byte| *byte == b'\n').find(|line| !is_blank(line)).unwrap_or_default();
     let is_operation = std::str::from_utf8(first).is_ok_and(is_bare_operation);
-    is_operation || memmem::find(text, MARK.as_bytes()).is_some()
+    is_operation || LOGGERS.iter().any(|logger| memmem::find(text, logger.as_bytes()).is_some())
+}
+
+/// Returns whether a line has a type followed by a function, so that skipping it might drop an event.
+fn resembles_operation(line: &str) -> bool {
+    let words: Vec<&str> = line.split_ascii_whitespace().collect();
+    let is_type = |word: &str| word.strip_prefix(':').and_then(EventKind::named).is_some();
+    // Jepsen's analysis prints maps with `:type :ok`.
+    words
+        .windows(3)
+        .any(|words| !words[0].ends_with(":type") && is_type(words[1]) && words[2].starts_with(':'))
 }
 
 /// The operations of a log, one by one.
@@ -51,17 +60,15 @@ struct Log<'a> {
     text: &'a str,
     offset: usize,
     names: Names,
-    /// Lines that were not blank and not operations.
-    skipped: u64,
 }
 
 impl<'a> Log<'a> {
     fn new(text: &'a str, offset: usize) -> Log<'a> {
-        Log { text, offset, names: Names::default(), skipped: 0 }
+        Log { text, offset, names: Names::default() }
     }
 
     /// The next operation and where its line begins.
-    fn next_operation(&mut self) -> Option<Result<(usize, ForeignEvent), Remark>> {
+    fn next_operation(&mut self) -> Option<Result<(usize, ForeignEvent), Diagnostic>> {
         while self.offset < self.text.len() {
             let start = self.offset;
             let rest = &self.text.as_bytes()[start..];
@@ -71,15 +78,18 @@ impl<'a> Log<'a> {
                 Some(column) => {
                     return Some(self.operation(start + column, end).map(|event| (start, event)));
                 }
-                None if self.text[start..end].trim().is_empty() => {}
-                None => self.skipped += 1,
+                None if resembles_operation(&self.text[start..end]) => {
+                    let message = "expected an operation at the start of the line, or after `jepsen.util` or `jepsen.print`";
+                    return Some(Err(Diagnostic::new(start, message)));
+                }
+                None => {}
             }
         }
         None
     }
 
     /// The operation between `start` and `end`, the end of its line.
-    fn operation(&mut self, start: usize, end: usize) -> Result<ForeignEvent, Remark> {
+    fn operation(&mut self, start: usize, end: usize) -> Result<ForeignEvent, Diagnostic> {
         // The parser sees the text up to the end of the line, so that its offsets are those of the file.
         let line = &self.text[..end];
         let mut parser = Parser::new(line, start);
@@ -120,24 +130,24 @@ fn rest_of_line(line: &str, offset: usize) -> Option<Value> {
 }
 
 /// The next value of the line and where it begins.
-fn part(parser: &mut Parser<'_>, expected: &str) -> Result<(usize, Value), Remark> {
+fn part(parser: &mut Parser<'_>, expected: &str) -> Result<(usize, Value), Diagnostic> {
     if parser.peek_or_end(MAX_DEPTH)?.is_none() {
         let message = format!("expected {expected}, found the end of the line");
-        return Err(Remark { offset: parser.offset(), message });
+        return Err(Diagnostic { offset: parser.offset(), message });
     }
     parser.value_and_start()
 }
 
-fn wrong(offset: usize, expected: &str, found: &Value) -> Remark {
-    Remark { offset, message: format!("expected {expected}, found `{found}`") }
+fn wrong(offset: usize, expected: &str, found: &Value) -> Diagnostic {
+    Diagnostic { offset, message: format!("expected {expected}, found `{found}`") }
 }
 
-/// Where in a line the operation begins, if it has one: at its start, or behind the mark and a dash or colon.
+/// Returns the column of a line's operation: its start, or after the logger's name and an optional dash or colon.
 fn operation_start(line: &str) -> Option<usize> {
-    let Some(mark) = memmem::find(line.as_bytes(), MARK.as_bytes()) else {
+    let Some((_, rest)) = LOGGERS.iter().find_map(|logger| line.split_once(logger)) else {
         return is_bare_operation(line).then_some(0);
     };
-    let mut rest = line[mark + MARK.len()..].trim_start();
+    let mut rest = rest.trim_start();
     if let Some(behind) = rest.strip_prefix(['-', ':'])
         && behind.starts_with(char::is_whitespace)
     {
@@ -146,7 +156,7 @@ fn operation_start(line: &str) -> Option<usize> {
     rest.starts_with(is_start_of_process).then_some(line.len() - rest.len())
 }
 
-/// Whether a line without a mark is an operation: a process, and behind it a keyword.
+/// Returns whether a line starts with a process and a keyword.
 fn is_bare_operation(line: &str) -> bool {
     let mut words = line.split_ascii_whitespace();
     line.starts_with(is_start_of_process)

@@ -1,27 +1,30 @@
 //! JSON objects of any program, each a [`crate::record`].
 
 use super::Row;
-use crate::json::RecordSeed;
+use crate::diagnostic::Diagnostic;
+use crate::json::FieldsSeed;
 use crate::json::objects::{self, Objects};
-use crate::names::Names;
-use crate::read::{Order, Reader};
-use crate::record::{Fields, RECORD};
-use crate::remark::Remark;
+use crate::read::Reader;
+use crate::record::Interpreter;
 
 pub(super) static ROW: Row = Row {
     name: "json",
-    description: "JSON objects of any program, also those for elle-cli",
+    description: "JSON objects of any program, including those for elle-cli",
     example: r#"{"process":0,"type":"invoke","f":"write","value":1}"#,
     is_in: None,
     read,
 };
 
-fn read<'a>(reader: &mut Reader<'a>) -> Order {
-    let record = |objects: &mut Objects<'a>, (fields, names): &mut (Fields, Names)| {
+fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
+    let options = reader.options;
+    let record = |objects: &mut Objects<'a>, interpreter: &mut Interpreter| {
         let offset = objects.offset;
-        let record = objects.parse(RecordSeed(fields))?;
-        record.said(fields, names).map_err(|message| Remark { offset, message })
+        let fields = objects.parse(FieldsSeed(&interpreter.names, 0))?;
+        interpreter.interpret(fields, options).map_err(|message| Diagnostic { offset, message })
     };
-    let mut records = objects::read_all(reader.utf8()?, reader.range.start, RECORD, record);
-    reader.records(|| records.next())
+    for record in objects::read_all(reader.utf8()?, reader.range.start, "a record: a JSON object", record) {
+        let (offset, record) = record?;
+        reader.push_record(record, offset)?;
+    }
+    Ok(())
 }

@@ -1,12 +1,12 @@
-//! Our own format, [`crate::json`], as it was written or as some program has put it into a JSON array.
+//! Labrys's own format ([`crate::json`]), as lines or as a JSON array.
 
 use super::Row;
+use crate::diagnostic::Diagnostic;
 use crate::json::EventSeed;
 use crate::json::lines::{self, BadLine};
 use crate::json::objects::{self, Objects};
 use crate::names::Names;
-use crate::read::{Order, ReadError, Reader};
-use crate::remark::Remark;
+use crate::read::Reader;
 
 pub(super) static ROW: Row = Row {
     name: "jsonl",
@@ -16,37 +16,35 @@ pub(super) static ROW: Row = Row {
     read,
 };
 
-fn read(reader: &mut Reader<'_>) -> Order {
-    let text = reader.text;
-    let text = &text[..reader.range.end];
+fn read(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+    let text = &reader.text[..reader.range.end];
     let mut visible = text[reader.range.start..].iter().filter(|byte| !byte.is_ascii_whitespace());
     if visible.next() == Some(&b'[') && visible.next() == Some(&b'{') {
-        read_array(reader)?;
-    } else {
-        for line in lines::events(text, reader.range.start) {
-            match line {
-                Ok((offset, event)) => reader.gathered.push(event, offset),
-                Err(BadLine { remark: Remark { offset, message }, is_torn: true }) => {
-                    reader.warn(offset, format!("the last line is torn and was dropped ({message})"));
-                }
-                Err(line) => return Err(reader.syntax(line.remark)),
+        return read_array(reader);
+    }
+    for line in lines::events(text, reader.range.start) {
+        match line {
+            Ok((offset, event)) => reader.raw.push(event, offset),
+            Err(BadLine { diagnostic: Diagnostic { offset, message }, is_torn: true }) => {
+                reader.warn(offset, format!("the last line is torn and was dropped ({message})"));
+                reader.source.omissions.push(
+                    "the last line is torn, so the file may be truncated. Remove that line to check the rest"
+                        .to_owned(),
+                );
             }
+            Err(line) => return Err(line.diagnostic),
         }
     }
-    // Our own format has a field for the key: what looks like one in a value is a value, unless somebody says else.
-    if reader.options.independent == Some(true) {
-        reader.split_keys()?;
-    }
-    Ok(None)
+    Ok(())
 }
 
-fn read_array<'a>(reader: &mut Reader<'a>) -> Result<(), ReadError> {
+fn read_array<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
     let event =
         "an event: an object such as {\"process\":0,\"kind\":\"invoke\",\"f\":\"read\",\"value\":null}";
     let read = |objects: &mut Objects<'a>, names: &mut Names| objects.parse(EventSeed { names });
     for event in objects::read_all(reader.utf8()?, reader.range.start, event, read) {
-        let (offset, event) = event.map_err(|error| reader.syntax(error))?;
-        reader.gathered.push(event, offset);
+        let (offset, event) = event?;
+        reader.raw.push(event, offset);
     }
     Ok(())
 }

@@ -2,25 +2,28 @@
 //!
 //! A new format is a file with its [`Row`], which has its reader, and here its module, its variant and the place of both.
 
-mod awdit;
 mod csv;
 mod edn;
 mod jepsen_log;
 mod json;
 mod json_lines;
-#[cfg(feature = "parquet")]
-pub(crate) mod parquet;
 pub(crate) mod porcupine;
+mod sessions;
 
 use std::fmt;
 use std::path::Path;
 
-use crate::read::{Order, Reader};
+use serde::{Deserialize, Serialize};
+
+use crate::diagnostic::Diagnostic;
+use crate::read::Reader;
 
 /// The formats of history files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Format {
-    /// Our own: JSON Lines.
+    /// Labrys's JSON Lines.
+    #[serde(rename = "jsonl")]
     JsonLines,
     /// Jepsen's operation maps in EDN; Porcupine's logs of a key-value store are in it too.
     Edn,
@@ -34,9 +37,8 @@ pub enum Format {
     Porcupine,
     /// Transactions on registers, a line for each step.
     Awdit,
-    /// Parquet, one row an event.
-    #[cfg(feature = "parquet")]
-    Parquet,
+    /// Transactions on registers, in the text format of Plume and PolySI.
+    Plume,
 }
 
 /// What a format's file says of it.
@@ -50,7 +52,7 @@ pub(crate) struct Row {
     /// Whether a text is in it. `None`: it is JSON or EDN, and [`crate::detect`] tells these apart.
     is_in: Option<fn(&[u8]) -> bool>,
     /// Gives a reader the events of its text.
-    read: fn(&mut Reader<'_>) -> Order,
+    read: fn(&mut Reader<'_>) -> Result<(), Diagnostic>,
 }
 
 impl Format {
@@ -60,21 +62,14 @@ impl Format {
         Format::Edn,
         Format::Json,
         Format::Porcupine,
-        #[cfg(feature = "parquet")]
-        Format::Parquet,
-        Format::Csv,
         Format::Awdit,
+        Format::Plume,
         Format::JepsenLog,
+        Format::Csv,
     ];
 
     /// The formats that can be written.
-    pub const WRITABLE: &'static [Format] = &[
-        Format::JsonLines,
-        Format::Edn,
-        Format::Porcupine,
-        #[cfg(feature = "parquet")]
-        Format::Parquet,
-    ];
+    pub const WRITABLE: &'static [Format] = &[Format::JsonLines, Format::Edn, Format::Porcupine];
 
     fn row(self) -> &'static Row {
         match self {
@@ -84,9 +79,8 @@ impl Format {
             Format::Csv => &csv::ROW,
             Format::JepsenLog => &jepsen_log::ROW,
             Format::Porcupine => &porcupine::ROW,
-            Format::Awdit => &awdit::ROW,
-            #[cfg(feature = "parquet")]
-            Format::Parquet => &parquet::ROW,
+            Format::Awdit => &sessions::AWDIT,
+            Format::Plume => &sessions::PLUME,
         }
     }
 
@@ -108,6 +102,12 @@ impl Format {
         self.row().example
     }
 
+    /// Returns whether this is one of Jepsen's own formats, in which further fields are metadata.
+    #[must_use]
+    pub fn is_jepsen(self) -> bool {
+        matches!(self, Format::Edn | Format::JepsenLog)
+    }
+
     /// The format of a text that is neither JSON nor EDN.
     pub(crate) fn of_other_text(text: &[u8]) -> Option<Format> {
         let is_in = |format: &Format| format.row().is_in.is_some_and(|is_in| is_in(text));
@@ -115,7 +115,7 @@ impl Format {
     }
 
     /// Gives `reader` the events of its text.
-    pub(crate) fn read(self, reader: &mut Reader<'_>) -> Order {
+    pub(crate) fn read(self, reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
         (self.row().read)(reader)
     }
 
@@ -126,8 +126,6 @@ impl Format {
             "jsonl" | "ndjson" => Some(Format::JsonLines),
             "edn" => Some(Format::Edn),
             "json" => Some(Format::Porcupine),
-            #[cfg(feature = "parquet")]
-            "parquet" => Some(Format::Parquet),
             _ => None,
         }
     }

@@ -7,9 +7,9 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::Name;
 use super::value::ValueSeed;
+use crate::event::MISSING;
+use crate::event::process;
 use crate::names::Names;
-use crate::order::NOT_SAID;
-use crate::record::process;
 use crate::{Details, Event, Process, Text, Value};
 
 /// The field that holds the extra fields which cannot stand on their own.
@@ -57,14 +57,14 @@ impl<'de> Deserialize<'de> for Event {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let event = EventSeed { names: &Names::default() }.deserialize(deserializer)?;
         match (event.index, event.time_ns) {
-            (NOT_SAID, _) => Err(de::Error::missing_field("index")),
-            (_, NOT_SAID) => Err(de::Error::missing_field("time_ns")),
+            (MISSING, _) => Err(de::Error::missing_field("index")),
+            (_, MISSING) => Err(de::Error::missing_field("time_ns")),
             _ => Ok(event),
         }
     }
 }
 
-/// Reads events whose names are shared. An index or time that is missing is [`NOT_SAID`].
+/// Reads events whose names are shared. An index or time that is missing is [`MISSING`].
 pub(crate) struct EventSeed<'n> {
     pub(crate) names: &'n Names,
 }
@@ -123,8 +123,8 @@ impl<'de> Visitor<'de> for EventSeed<'_> {
             }
         }
         Ok(Event {
-            index: index.unwrap_or(NOT_SAID),
-            time_ns: time_ns.unwrap_or(NOT_SAID),
+            index: index.unwrap_or(MISSING),
+            time_ns: time_ns.unwrap_or(MISSING),
             process: process_of.ok_or_else(|| de::Error::missing_field("process"))?,
             kind: kind.ok_or_else(|| de::Error::missing_field("kind"))?,
             f: f.ok_or_else(|| de::Error::missing_field("f"))?,

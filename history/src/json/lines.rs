@@ -4,13 +4,13 @@ use memchr::memchr;
 
 use super::{EventSeed, message, read_all};
 use crate::Event;
+use crate::diagnostic::Diagnostic;
 use crate::names::Names;
 use crate::parts::{PART_BYTES, read_parts};
-use crate::remark::Remark;
 
 /// A line that is not an event.
 pub(crate) struct BadLine {
-    pub(crate) remark: Remark,
+    pub(crate) diagnostic: Diagnostic,
     /// Whether this can be what a killed writer left behind: nothing but blanks follows it, and it is not JSON.
     pub(crate) is_torn: bool,
 }
@@ -41,10 +41,10 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
         if !is_blank(line) {
             match event(line, &names) {
                 Ok(event) => events.push(Ok((offset, event))),
-                Err((remark, is_syntax)) => {
+                Err((diagnostic, is_syntax)) => {
                     let is_torn = is_syntax && text.get(line_end + 1..).is_none_or(is_blank);
-                    let remark = Remark { offset: offset + remark.offset, ..remark };
-                    events.push(Err(BadLine { remark, is_torn }));
+                    let diagnostic = Diagnostic { offset: offset + diagnostic.offset, ..diagnostic };
+                    events.push(Err(BadLine { diagnostic, is_torn }));
                     break;
                 }
             }
@@ -55,12 +55,12 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
 }
 
 /// The event of a line, or what is wrong with it, and whether that is a matter of syntax.
-fn event(line: &[u8], names: &Names) -> Result<Event, (Remark, bool)> {
+fn event(line: &[u8], names: &Names) -> Result<Event, (Diagnostic, bool)> {
     let line = std::str::from_utf8(line).map_err(|error| {
-        (Remark { offset: error.valid_up_to(), message: "expected UTF-8".to_owned() }, true)
+        (Diagnostic { offset: error.valid_up_to(), message: "expected UTF-8".to_owned() }, true)
     })?;
     read_all(line, EventSeed { names })
-        .map_err(|error| (message::remark(&error, line, "line"), !error.is_data()))
+        .map_err(|error| (message::diagnostic(&error, line, "line"), !error.is_data()))
 }
 
 fn is_blank(bytes: &[u8]) -> bool {

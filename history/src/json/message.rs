@@ -1,14 +1,14 @@
 //! The errors of serde_json in our words: where, what was expected, and what was found.
 
-use crate::remark::{Remark, visible};
+use crate::diagnostic::{Diagnostic, visible};
 
 /// What is wrong with `text`, and where in it; `whole` is what it ends with: "line" or "file".
-pub(super) fn remark(error: &serde_json::Error, text: &str, whole: &str) -> Remark {
+pub(super) fn diagnostic(error: &serde_json::Error, text: &str, whole: &str) -> Diagnostic {
     let offset = offset(error, text);
     let message = error.to_string();
     // The position is relative to the text given.
     let message = message.rfind(" at line ").map_or(message.as_str(), |end| &message[..end]);
-    Remark { offset, message: in_words(message, &text[offset..], whole) }
+    Diagnostic { offset, message: in_words(message, &text[offset..], whole) }
 }
 
 /// serde_json counts lines from 1, columns in bytes from 1, and column 0 is before the first character of a line.

@@ -7,6 +7,7 @@
 //! They need a self-describing format. Linear in the length of the text; recursion is bounded by [`MAX_DEPTH`].
 
 mod event;
+mod integers;
 pub(crate) mod lines;
 mod message;
 pub(crate) mod objects;
@@ -19,8 +20,8 @@ use serde::Deserialize;
 use serde::de::DeserializeSeed;
 
 pub(crate) use event::EventSeed;
-pub(crate) use record::{RecordSeed, parse_value};
-pub(crate) use value::ValueSeed;
+pub(crate) use integers::with_exact_integers;
+pub(crate) use record::{FieldsSeed, for_elle, parse_value};
 
 use crate::{Event, MAX_DEPTH};
 

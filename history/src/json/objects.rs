@@ -6,8 +6,8 @@
 use serde::de::{DeserializeSeed, IgnoredAny};
 
 use super::message;
+use crate::diagnostic::{Diagnostic, unexpected};
 use crate::parts::{PART_BYTES, Part, probable_starts, read_items};
-use crate::remark::{Remark, unexpected};
 
 /// The objects of `text` from `offset` on, each as `read` makes it and with the place where it begins, up to the first error. An object
 /// is called `object` in messages. Each part of a long text has an `S` of its own.
@@ -15,8 +15,8 @@ pub(crate) fn read_all<'a, S: Default, T: Send>(
     text: &'a str,
     offset: usize,
     object: &'static str,
-    read: impl Fn(&mut Objects<'a>, &mut S) -> Result<T, Remark> + Sync,
-) -> impl Iterator<Item = Result<(usize, T), Remark>> {
+    read: impl Fn(&mut Objects<'a>, &mut S) -> Result<T, Diagnostic> + Sync,
+) -> impl Iterator<Item = Result<(usize, T), Diagnostic>> {
     let frame = if text[offset..].trim_start().starts_with('[') { Frame::Opened } else { Frame::Stream };
     let starts = match beginning(&text.as_bytes()[offset..]) {
         Some(beginning) => probable_starts(text.as_bytes(), offset, PART_BYTES, beginning),
@@ -67,7 +67,7 @@ enum Frame {
 
 impl<'a> Objects<'a> {
     /// Goes to the next object, if there is one.
-    fn is_at_object(&mut self) -> Result<bool, Remark> {
+    fn is_at_object(&mut self) -> Result<bool, Diagnostic> {
         if self.frame == Frame::Unknown {
             self.frame = if self.peek() == Some(b'[') { Frame::Opened } else { Frame::Stream };
             self.offset += usize::from(self.frame == Frame::Opened);
@@ -100,14 +100,14 @@ impl<'a> Objects<'a> {
     }
 
     /// The object that stands here, as `seed` reads it.
-    pub(crate) fn parse<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value, Remark> {
+    pub(crate) fn parse<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value, Diagnostic> {
         let rest = &self.text[self.offset..];
         let mut deserializer = serde_json::Deserializer::from_str(rest);
         // The seeds limit the depth by themselves.
         deserializer.disable_recursion_limit();
         let value = seed.deserialize(&mut deserializer).map_err(|error| {
-            let remark = message::remark(&error, rest, "file");
-            Remark { offset: self.offset + remark.offset, ..remark }
+            let diagnostic = message::diagnostic(&error, rest, "file");
+            Diagnostic { offset: self.offset + diagnostic.offset, ..diagnostic }
         })?;
         // Only its stream says how far a deserializer has come.
         self.offset += deserializer.into_iter::<IgnoredAny>().byte_offset();
@@ -122,7 +122,7 @@ impl<'a> Objects<'a> {
         rest.get(blanks).copied()
     }
 
-    fn unexpected(&self, expected: &str) -> Remark {
+    fn unexpected(&self, expected: &str) -> Diagnostic {
         unexpected(self.text, self.offset, expected)
     }
 }

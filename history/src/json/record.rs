@@ -1,61 +1,58 @@
-//! Objects of other programs as records, Jepsen's operations among them: what elle-cli reads.
+//! JSON objects as lists of fields, and elle-cli's conventions for keywords.
 //!
-//! JSON has no keywords, so elle-cli makes them (`read-json-history` in its `cli.clj`), and what it makes of a file is what
-//! the file means. We do as it does:
-//! - the names of an object's fields are keywords: `{"from":3}` is `{:from 3}` (names that no keyword can have stay strings);
-//! - in a value that is an array of micro-operations, the first element of each is a keyword: `[["append","x",1]]` is
-//!   `[[:append "x" 1]]`. It takes every array for such whose first element is an array that begins with a string.
+//! JSON has no keywords, so elle-cli creates them, and so does this reader:
+//! - The field names of an object are keywords: `{"from":3}` is `{:from 3}`.
+//! - So is the first element of each micro-operation: `[["append","x",1]]` is `[[:append "x" 1]]`.
 
 use std::fmt;
 
-use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, MapAccess, Visitor};
 
 use super::value::ValueSeed;
-use super::{Name, read_all};
+use super::{Name, read_all, with_exact_integers};
 use crate::edn::is_keyword;
-use crate::record::{Fields, RECORD, Record, Role};
-use crate::{Items, Value};
+use crate::names::Names;
+use crate::{Items, Text, Value};
 
-/// Reads a record.
-pub(crate) struct RecordSeed<'f>(pub(crate) &'f mut Fields);
+/// Reads the fields of an object, in order. Their values may be nested `.1` levels deeper than [`crate::MAX_DEPTH`].
+pub(crate) struct FieldsSeed<'n>(pub(crate) &'n Names, pub(crate) usize);
 
-impl<'de> DeserializeSeed<'de> for RecordSeed<'_> {
-    type Value = Record;
+impl<'de> DeserializeSeed<'de> for FieldsSeed<'_> {
+    type Value = Vec<(Text, Value)>;
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Record, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         deserializer.deserialize_map(self)
     }
 }
 
-impl<'de> Visitor<'de> for RecordSeed<'_> {
-    type Value = Record;
+impl<'de> Visitor<'de> for FieldsSeed<'_> {
+    type Value = Vec<(Text, Value)>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(RECORD)
+        formatter.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Record, A::Error> {
-        let mut record = Record::default();
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut fields = Vec::with_capacity(8);
         while let Some(Name(name)) = map.next_key()? {
-            let field = self.0.named(&name);
-            let value = with_keywords(map.next_value_seed(ValueSeed::TOP)?);
-            let value = match field.role {
-                Some(Role::Value | Role::Result) => with_micro_operations(value),
-                _ => value,
-            };
-            record.add(field, value).map_err(de::Error::custom)?;
+            fields.push((self.0.intern(&name), map.next_value_seed(ValueSeed::TOP.around(self.1))?));
         }
-        Ok(record)
+        Ok(fields)
     }
 }
 
-/// The value that `text` is, if it is JSON.
+/// Parses a JSON text.
 pub(crate) fn parse_value(text: &str) -> Option<Value> {
-    let value = read_all(text, ValueSeed::TOP).ok()?;
-    Some(with_micro_operations(with_keywords(value)))
+    let text = with_exact_integers(text.as_bytes());
+    read_all(std::str::from_utf8(&text).ok()?, ValueSeed::TOP).ok()
 }
 
-/// The same, the names of the fields of objects being keywords.
+/// Creates the keywords that elle-cli would.
+pub(crate) fn for_elle(value: Value) -> Value {
+    with_micro_operations(with_keywords(value))
+}
+
+/// Turns the field names of objects into keywords.
 fn with_keywords(value: Value) -> Value {
     match value {
         Value::Vector(elements) if elements.iter().any(is_collection) => {
@@ -80,7 +77,7 @@ fn with_keyword(name: &Value) -> Value {
     }
 }
 
-/// The same, the first element of each micro-operation being a keyword, if there are micro-operations.
+/// Turns the first element of each micro-operation into a keyword.
 fn with_micro_operations(value: Value) -> Value {
     let Value::Vector(elements) = &value else { return value };
     if !matches!(elements.first().and_then(first_element), Some(Value::String(_))) {

@@ -71,25 +71,17 @@ pub(crate) struct ValueSeed<'n> {
     depth: usize,
     /// Where strings are shared, if many are expected to be equal.
     names: Option<&'n Names>,
-    /// Whether these are only the names of fields, and what stands under `f`, `op` and `key`.
-    shares_names_only: bool,
 }
 
 impl<'n> ValueSeed<'n> {
-    pub(crate) const TOP: ValueSeed<'static> =
-        ValueSeed { depth: MAX_DEPTH, names: None, shares_names_only: false };
+    pub(crate) const TOP: ValueSeed<'static> = ValueSeed { depth: MAX_DEPTH, names: None };
 
     /// Reads a value that stands in many events, such as a key.
     pub(crate) fn shared(names: &'n Names) -> ValueSeed<'n> {
         ValueSeed { names: Some(names), ..ValueSeed::TOP }
     }
 
-    /// Reads the object of a call, or of its result.
-    pub(crate) fn of_call(names: &'n Names) -> ValueSeed<'n> {
-        ValueSeed { shares_names_only: true, ..ValueSeed::shared(names).around(1) }
-    }
-
-    /// The same for so many objects, one within the other, around values that may each be as deep as a value may be.
+    /// Allows `objects` more levels of nesting, for wrappers around values.
     pub(crate) fn around(self, objects: usize) -> ValueSeed<'n> {
         ValueSeed { depth: self.depth + objects, ..self }
     }
@@ -100,15 +92,6 @@ impl<'n> ValueSeed<'n> {
             Some(depth) => Ok(ValueSeed { depth, ..self }),
             None => Err(E::custom(too_deep())),
         }
-    }
-
-    /// The same for what stands under the field `name`.
-    fn under(self, name: &str) -> ValueSeed<'n> {
-        if !self.shares_names_only {
-            return self;
-        }
-        let has_name = ["f", "op", "key"].into_iter().any(|field| name.eq_ignore_ascii_case(field));
-        ValueSeed { names: self.names.filter(|_| has_name), shares_names_only: false, ..self }
     }
 
     fn text(self, text: &str) -> Text {
@@ -190,7 +173,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Value, E> {
-        Ok(Value::String(if self.shares_names_only { text.into() } else { self.text(text) }))
+        Ok(Value::String(self.text(text)))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, sequence: A) -> Result<Value, A::Error> {
@@ -207,7 +190,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
             {
                 return Ok(value);
             }
-            let inside = self.inside()?.under(&name);
+            let inside = self.inside()?;
             entries.push((Value::String(self.text(&name)), map.next_value_seed(inside)?));
         }
         Ok(Value::Map(Items::of(entries)))

@@ -19,7 +19,7 @@ fn child_that_records_until_it_is_killed() {
     for number in 0.. {
         let invocation =
             recorder.record(Draft::invoke(number % 5, "write", Value::Int(number as i64))).unwrap();
-        let completion = Draft::completion(&invocation, EventKind::Ok, Value::string("käse"));
+        let completion = Draft::completion(&invocation, EventKind::Ok, invocation.value.clone());
         let completion = recorder.record(completion).unwrap();
         if number % 64 == 0 {
             writeln!(report, "recorded {}", completion.index).unwrap();
@@ -53,7 +53,7 @@ fn what_is_recorded_comes_to_the_file_by_itself_and_after_sigkill_the_prefix_loa
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        let report = read_history(&path, ReadOptions::default()).expect("the prefix loads");
+        let report = read_history(&path, &ReadOptions::default()).expect("the prefix loads");
         assert!(
             report.warnings.iter().all(|warning| warning.message.contains("torn")),
             "{:?}",
@@ -81,10 +81,10 @@ fn a_file_cut_at_any_byte_loads_as_the_events_before_the_cut() {
     }
     recorder.finish().unwrap();
     let whole = std::fs::read(&path).unwrap();
-    let events = read_history(&path, ReadOptions::default()).unwrap().history.into_events();
+    let events = read_history(&path, &ReadOptions::default()).unwrap().history.into_events();
     for cut in 0..=whole.len() {
         let prefix = &whole[..cut];
-        let report = labrys_history::read_bytes(prefix, "cut", ReadOptions::default()).unwrap();
+        let report = labrys_history::read_bytes(prefix, "cut", &ReadOptions::default()).unwrap();
         // A line is complete with its closing brace, whether its newline has been written or not.
         let complete = prefix.iter().filter(|byte| **byte == b'\n').count()
             + usize::from(prefix.ends_with(b"}") && whole[cut] == b'\n');

@@ -19,7 +19,7 @@ fn fields_become_those_of_our_events() {
     assert_eq!(first.extra(), [("node".into(), Value::string("n1"))]);
     assert_eq!((second.index, second.time_ns, second.process.number()), (4, 12, Some(3)));
     assert_eq!((&*second.f, &second.key, &second.value), ("7", &Some("0".into()), &"x".into()));
-    assert_eq!(report.untimed, 1);
+    assert_eq!(report.history.source().untimed, 1);
 }
 
 #[test]
@@ -40,8 +40,10 @@ fn names_of_fields_and_of_micro_operations_are_keywords_as_elle_cli_has_it() {
 
 #[test]
 fn an_array_and_a_stream_are_the_same_history() {
-    let objects =
-        ["{\"type\":\"invoke\",\"process\":0,\"value\":\"}{\\\"\\\\\"}", "{\"type\":\"ok\",\"process\":0}"];
+    let objects = [
+        "{\"type\":\"invoke\",\"f\":\"write\",\"process\":0,\"value\":\"}{\\\"\\\\\"}",
+        "{\"type\":\"ok\",\"process\":0}",
+    ];
     let expected = read(&format!("[{}]", objects.join(","))).history;
     assert_eq!(expected.operations().len(), 1);
     for text in [

@@ -2,7 +2,7 @@
 
 use labrys_history::{EventKind, Format, Process, ReadOptions, Value, read_bytes, read_value};
 
-use crate::support::{error_of, events_in_words, in_words, read, warnings};
+use crate::support::{error_of, events_in_words, in_words, read};
 
 #[test]
 fn a_vector_a_list_and_a_stream_are_the_same_history() {
@@ -46,50 +46,36 @@ fn fields_become_those_of_our_events() {
 }
 
 #[test]
-fn missing_fields_are_filled_in_as_documented() {
+fn missing_indices_and_times_are_filled_in() {
     let report = read(
-        "[{:type :invoke, :process 4}
-          {:type :invoke, :process 1, :time 100, :index 7}
-          {:type :invoke, :process 2, :time -1, :index -1}
-          {:type :invoke, :process 3, :time 40}
-          {:type :invoke, :time nil, :index nil, :process nil, :f nil}]",
+        "{:type :invoke, :f :read, :process 4} {:type :invoke, :f :read, :process 1, :time 100, :index 7} {:type :invoke, :f :read, :time -1, :index -1}",
     );
-    let times: Vec<(u64, u64)> =
+    let filled: Vec<(u64, u64)> =
         report.history.events().iter().map(|event| (event.index, event.time_ns)).collect();
-    assert_eq!(times, [(0, 0), (7, 100), (8, 100), (9, 100), (10, 100)]);
+    assert_eq!((filled, report.history.source().untimed), (vec![(0, 0), (7, 100), (8, 100)], 2));
 }
 
 #[test]
-fn each_repair_is_reported_once_with_its_first_place() {
-    let report = read(
-        "{:type :invoke, :process 1, :time 100}
-         {:type :invoke, :process 2, :time 40}
-         {:type :invoke, :process 3, :time 41}
-         {:type :invoke, :time 101}",
-    );
-    assert_eq!(
-        warnings(&report),
-        [
-            "h:2:10: the clock steps back here; the order of the events decides, and 1 of 4 times were changed for display (`--order-by time` lets the times decide)",
-            "h:4:10: events without a process, taken for process 0: 1"
-        ]
-    );
-    assert_eq!(report.history.events()[0].extra(), [("original-time".into(), Value::Int(100))]);
-    assert_eq!(report.history.events()[3].process, Process::Client(0));
+fn both_orders_are_kept_if_the_times_contradict_the_lines() {
+    let history = read(
+        "{:type :invoke, :f :read, :process 1, :time 100} {:type :invoke, :f :read, :process 2, :time 40}",
+    )
+    .history;
+    let processes = |history: &labrys_history::History| {
+        history.events().iter().map(|event| event.process.to_string()).collect::<String>()
+    };
+    assert_eq!([processes(&history), processes(&history.ordered_by_time().unwrap())], ["12", "21"]);
 }
 
 #[test]
-fn operations_without_a_function_are_transactions_if_they_look_like_it_and_else_are_named() {
+fn operations_without_a_function_are_transactions_if_they_look_like_it_and_else_are_refused() {
     let report = read(
         "{:type :invoke, :process 0, :value [[:r :x nil]]}{:type :ok, :process 0, :value [[:r :x 1]]}
-         {:type :invoke, :process 1, :value 3}{:type :info, :process 1}
          {:type :invoke, :process 0, :f :read}{:type :ok, :process 0, :value 1}",
     );
     let functions: Vec<&str> = report.history.events().iter().map(|event| &*event.f).collect();
-    assert_eq!(functions, ["txn", "txn", "", "", "read", "read"]);
-    let unnamed = report.unnamed.expect("an operation without a function").to_string();
-    assert!(unnamed.starts_with("h:2:10: expected the function of each operation"), "{unnamed}");
-    assert!(unnamed.contains("{:process 0, :type :invoke, :f :write, :value 1}"), "{unnamed}");
+    assert_eq!(functions, ["txn", "txn", "read", "read"]);
+    assert!(error_of("{:type :invoke, :process 1, :value 3}").starts_with("h:1:1: expected the function"));
 }
 
 #[test]
@@ -112,8 +98,7 @@ fn a_drain_is_read_as_dequeues_that_begin_and_end_with_it() {
             "1 ok enqueue 7"
         ]
     );
-    assert!(report.warnings[0].to_string().starts_with("h:1:1: drains, read as dequeues"));
-    assert!(report.warnings[0].to_string().ends_with(": 2"));
+    assert_eq!(report.history.source().assumptions, ["a drain dequeued its values in any order"]);
 }
 
 #[test]
@@ -140,11 +125,11 @@ fn independent_values_are_split_where_the_reader_is_told_so() {
                {"type":"info","process":0,"f":"add","error":"timeout"}"#;
     for (text, wrong) in [(edn, edn.replace("[7 1]", "[7]")), (json, json.replace("[7,1]", "[7]"))] {
         let options = ReadOptions { independent: Some(true), ..ReadOptions::default() };
-        let split = read_bytes(text.as_bytes(), "h", options).unwrap();
+        let split = read_bytes(text.as_bytes(), "h", &options).unwrap();
         assert_eq!(in_words(&split), ["0 add 7 1 -> info"]);
         assert_eq!(split.history.events()[0].key, None);
         assert_eq!(in_words(&read(text)), ["0 add - [7 1] -> info"]);
-        let error = read_bytes(wrong.as_bytes(), "h", options).unwrap_err().to_string();
+        let error = read_bytes(wrong.as_bytes(), "h", &options).unwrap_err().to_string();
         assert_eq!(error, "h:2:16: expected a value [key value], found [7]");
     }
 }
@@ -166,31 +151,21 @@ fn the_format_is_found_out_from_the_content() {
         ("a\nINFO  jepsen.util - 0\t:invoke\t:read\tnil", "x", Format::JepsenLog),
         ("\nw 1 2\n", "x", Format::Awdit),
     ] {
-        let report = read_bytes(text.as_bytes(), file, ReadOptions::default()).unwrap();
+        let report = read_bytes(text.as_bytes(), file, &ReadOptions::default()).unwrap();
         assert_eq!(report.format, format, "{text}");
-        let is_empty = report.history.events().is_empty();
-        let last = report.warnings.last().map(|warning| warning.message.as_str());
-        assert_eq!(is_empty, last == Some("this file has no events"), "{text}");
     }
-    for format in Format::ALL.iter().filter(|format| format.name() != "parquet") {
-        let report = read_bytes(format.example().as_bytes(), "x", ReadOptions::default()).unwrap();
+    for format in Format::ALL {
+        let report = read_bytes(format.example().as_bytes(), "x", &ReadOptions::default()).unwrap();
         assert_eq!(report.format, *format, "{}", format.example());
     }
-    let torn = error_of(r#"[{"type":"ok","f"#);
-    assert!(
-        torn.starts_with(
-            "h:1:17: expected the rest of a string, found the end of the file; a line may be `{"
-        )
-    );
-    let names = Format::names(Format::ALL);
-    let expected = "expected a history, with lines such as `{\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"value\":1}`, found \"x 1 2\\n\"";
-    assert_eq!(error_of("x 1 2\n"), format!("h: {expected}; the formats are {names}"));
+    assert!(error_of(r#"[{"type":"ok","f"#).starts_with("h:1:17: expected the rest of a string"));
+    assert!(error_of("x 1 2\n").ends_with(&format!("the formats are {}", Format::names(Format::ALL))));
     assert!(Format::ALL.iter().all(|format| Format::named(format.name()) == Some(*format)));
 }
 
 #[test]
 fn a_file_that_is_not_there_is_an_error_with_its_name() {
     let error =
-        labrys_history::read_history("/no/such/file", ReadOptions::default()).unwrap_err().to_string();
+        labrys_history::read_history("/no/such/file", &ReadOptions::default()).unwrap_err().to_string();
     assert!(error.starts_with("cannot read /no/such/file: "), "{error}");
 }

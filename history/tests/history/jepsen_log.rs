@@ -2,7 +2,7 @@
 
 use labrys_history::{Event, Format, Value, read_value};
 
-use crate::support::{events_in_words, read, warnings};
+use crate::support::{events_in_words, read};
 
 #[test]
 fn a_keyword_in_place_of_the_value_of_a_client_is_an_error_and_no_value() {
@@ -22,7 +22,6 @@ fn a_keyword_in_place_of_the_value_of_a_client_is_an_error_and_no_value() {
     let errors: Vec<Option<&Value>> = report.history.events()[3..].iter().map(Event::error).collect();
     let refused = read_value("[:a \"b\"]").unwrap();
     assert_eq!(errors, [Some(&Value::keyword("timed-out")), Some(&refused), None, None]);
-    assert_eq!(warnings(&report), ["h:1:1: lines that are no operations were skipped: 2"]);
 }
 
 #[test]
@@ -33,7 +32,6 @@ fn history_txt_has_operations_without_a_logger() {
     for text in [text.to_owned(), format!("\u{feff}\n{}", text.replace('\n', "\r\n"))] {
         let report = read(&text);
         assert_eq!(report.format, Format::JepsenLog);
-        assert!(matches!(&warnings(&report)[..], [only] if only.ends_with("skipped: 1")), "{report:?}");
         assert_eq!(
             events_in_words(&report),
             [

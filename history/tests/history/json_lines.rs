@@ -69,10 +69,12 @@ fn foreign_json_is_read_as_it_is_meant() {
 }
 
 #[test]
-fn fields_may_come_in_any_order_and_unknown_ones_are_kept() {
+fn fields_may_come_in_any_order_and_ignored_ones_are_kept() {
     let line = "{\"node\":\"n1\",\"value\":[1,2],\"f\":\"cas\",\"kind\":\"invoke\",\"key\":null,\"process\":3,\
                 \"time_ns\":18446744073709551614,\"index\":9,\"error\":null,\"more\":{\"$keyword\":\"x\"}}\n";
-    let events = read(line).unwrap().history.into_events();
+    let options =
+        labrys_history::ReadOptions { ignore_fields: ["more".to_owned()].into(), ..Default::default() };
+    let events = labrys_history::read_bytes(line.as_bytes(), "h", &options).unwrap().history.into_events();
     let mut expected = Event::new(
         9,
         u64::MAX - 1,

@@ -2,8 +2,6 @@
 //!
 //! `crash` starts processes: this binary again.
 
-#[cfg(feature = "parquet")]
-mod columnar;
 mod crash;
 mod edn;
 mod elle_cli;
@@ -21,4 +19,5 @@ mod round_trips;
 mod shared_histories;
 mod strategies;
 mod support;
+mod values;
 mod views;

@@ -3,7 +3,7 @@
 use labrys_history::{Format, ReadError, ReadOptions, ReadReport, read_bytes};
 
 fn read(text: &[u8], format: Format) -> Result<ReadReport, ReadError> {
-    read_bytes(text, "h", ReadOptions { format: Some(format), ..ReadOptions::default() })
+    read_bytes(text, "h", &ReadOptions { format: Some(format), ..ReadOptions::default() })
 }
 
 /// For each format a right record, and rows `TEXT => LINE:COLUMN MESSAGE`. In a text, `VALID` is the right record and `⏎` a line break. `*` is any
@@ -35,16 +35,14 @@ const MISTAKES: &[(Format, &str, &str)] = &[
 VALID {}⏎VALID => 1:* expected nothing after the object
 VALID⏎⏎{"f":"ü🪓",x}⏎VALID => 3:11 expected the name of a field: a string
 VALID⏎{"index":1,"ti => 2:15 warning: the last line is torn and was dropped (expected the rest of a string
-VALID⏎{"index":1,"time_ns":4,"process":1,"kind":"invoke","f":"read"} => 2:1 warning: the clock steps back here
 VALID⏎{"index":1,"time_ns":5,"process":4,"kind":"ok","f":"read"} => 2:1 process 4 completes `read` with `ok`, but has no open operation; expected its `invoke` before
 VALID⏎{"index":1,"time_ns":5,"process":0,"kind":"invoke","f":"cas"} => 2:1 process 0 invokes `cas` while its `read` of event 0 is still open; expected the completion of that first
 VALID⏎{"index":1,"time_ns":5,"process":0,"kind":"ok","f":"cas"} => 2:1 process 0 completes `cas`, but its open operation is the `read` of event 0; expected a completion of that
-VALID⏎{"index":0,"time_ns":5,"process":1,"kind":"invoke","f":"read"} => 2:1 index 0 follows index 0; expected every event to have a greater index than the one before
 "#,
     ),
     (
         Format::Edn,
-        "{:process 0 :type :invoke :time 5}",
+        "{:process 0 :type :invoke :f :abc}",
         r#"
 {:process 0⏎ :type :begin} => 2:8 expected :invoke, :ok, :fail or :info, found `:begin`
 {:process 0⏎ :type 7} => 2:8 expected :invoke, :ok, :fail or :info, found `7`
@@ -64,66 +62,48 @@ VALID⏎{"index":0,"time_ns":5,"process":1,"kind":"invoke","f":"read"} => 2:1 in
 [7] => 1:2 expected an operation: a map such as {:process 0, :type :invoke, :f :read}, found `7`
 {:ü "\x"} => 1:6 expected an escape
 VALID⏎{:process 1 :type => 2:18 expected a value or a closing bracket, found the end of the file
-VALID⏎{:process 1 :type :ok} => 2:1 process 1 completes `` with `ok`, but has no open
-VALID⏎{:process 0 :type :invoke} => 2:1 process 0 invokes `` while its `` of event 0 is still open
-VALID⏎{:process 1 :type :invoke :time 4} => 2:1 warning: the clock steps back here
-{:type :invoke :index 3}{:type :ok :index 3} => 1:25 index 3 follows index 3
+VALID⏎{:process 1 :type :ok :f :abc} => 2:1 process 1 completes `abc` with `ok`, but has no open
+VALID⏎VALID => 2:1 process 0 invokes `abc` while its `abc` of event 0 is still open
+{:type :invoke :f :a :index 3}{:type :ok :index 3} => 1:31 index 3 follows index 3
 "#,
     ),
     (
         Format::Json,
-        r#"{"type":"invoke","process":0}"#,
+        r#"{"type":"invoke","f":"readx"}"#,
         r#"
-7 => 1:1 expected an event such as {"process":0
-[7] => 1:2 expected an event such as
-[{}] => 1:2 expected an event such as
-[⏎ {"type":"maybe"}] => 2:2 expected an event such as {"process":0,"type":"invoke","f":"read"}, or an operation
-[{"process":-1}] => 1:15 expected a process: an integer from 0, a name or null, found -1
-[{"process":1.5}] => 1:16 expected a process: an integer from 0, a name or null, found 1.5
-VALID⏎{"process":18446744073709551616} => 2:32 expected a process: an integer from 0, a name or null
-[{"time":"noon"}] => 1:16 expected a time: an integer of nanoseconds, a fraction of seconds, or a date
-[{"index":"a"}] => 1:14 expected an index: an integer, found "a"
-[{"f":[]}] => 1:9 expected the name of a function: a string, a number or null, found []
-[{"f":1,"f":1}] => 1:14 expected the field `f` once, found it again
+7 => 1:1 expected a record: a JSON object, found `7`
+[{}] => 1:2 expected a `type`, such as `invoke` or `ok`, or a `start` and an `end`
+[⏎ {"type":"maybe"}] => 2:* --outcome maybe=info
+[{"process":-1}] => 1:2 expected a process: an integer from 0 or a name, found -1
+[{"type":"ok","time":"noon"}] => 1:2 expected in `time` a time
+[{"type":"ok","index":"a"}] => 1:2 expected an index: an integer, found "a"
+[{"f":1,"f":1}] => 1:2 expected the field `f` once, found it again
 [{"value":1]}] => 1:12 expected `,` or `}`
 [{"value":NaN}] => 1:11 expected a value, found `NaN`
 [{"value":"a⏎"}] => 2:1 expected control characters in strings to be escaped
 [VALID => 1:31 expected `,` or `]`, found the end of the file
 [VALID VALID] => 1:32 expected `,` or `]`, found `{`
-[VALID,,] => 1:32 expected an event such as
 [VALID] VALID => 1:33 expected the end of the file after the array, found `{`
 [VALID,{"type":"o => 1:42 expected the rest of a string, found the end of the file
-[VALID,⏎{"type":"ok","process":1}] => 2:1 process 1 completes `` with `ok`
-[VALID,⏎VALID] => 2:1 process 0 invokes `` while its `` of event 0
-{"type":"invoke","process":0,"time":5}⏎{"type":"invoke","process":1,"time":4} => 2:1 warning: the clock steps back here
-{"client":0,"op":"read","value":1} => 1:1 expected an event such as {"process":0,"type":"invoke"
-{"op":"read","start":1} => 1:1 expected the time at which the operation ended, in a field such as `end`
-{"op":"read","end":1} => 1:1 expected the time at which the operation started, in a field such as `start`
-{"op":"read","start":null,"end":1} => 1:1 expected the time at which the operation started
+[VALID,⏎{"type":"info","f":"read","process":1}] => 2:1 process 1 completes `read` with `info`
+[VALID,⏎VALID] => 2:1 process 0 invokes `readx` while its `readx` of event 0
+{"op":"read","start":1} => 1:1 expected the time at which the operation ended
 {"op":"read","start":2,"end":1} => 1:1 expected an operation that ends at or after its start
-{"op":"read","start":"noon","end":1} => 1:27 expected a time: an integer of nanoseconds
 {"op":"read","start":1,"end":1}⏎{"type":"ok"} => 1:1 expected all records to be events, or all
-{"op":"write","status":"EIO","start":1,"end":2} => 1:1 expected a status such as `ok`, `fail` or `info`, found "EIO"
-{"writers":[VALID],"readers":[VALID]} => 1:1 expected an event such as
+{"writers":[VALID],"readers":[VALID]} => 1:* --ignore-field readers
 "#,
     ),
     (
         Format::Porcupine,
         r#"{"Call":5,"Return":7}"#,
         r#"
-[7] => 1:2 expected an operation: an object such as {"ClientId":0
-[{}] => 1:3 expected the field `Call`, found none
-[{"Call":1}] => 1:11 expected the field `Return`, found none
-[{"Call":7,⏎"Return":3}] => 2:11 expected a return at or after the call at 7, found 3
-[{"Call":-1}] => 1:11 expected an integer from 0, found integer `-1`
-[{"Call":18446744073709551616}] => 1:* expected an integer from 0
-[{"Return":1.5}] => 1:14 expected an integer from 0, found floating
-[{"ClientId":"a"}] => 1:16 expected an integer from 0, found string "a"
+[7] => 1:2 expected an operation: a JSON object, found `7`
+[{}] => 1:2 expected an operation with `Input` and `Call`, or an event
+[{"Call":7,⏎"Return":3}] => 1:2 expected an operation that ends at or after its start
 [{"Call":1,"Return": => 1:21 expected the rest of a value, found the end of the file
-VALID⏎{"Call":6,"Return":9} => 2:1 warning: operations that overlap another of their client
-[{"ClientId":0,"Input":{"A":1,"B":7},"Call":0,"Output":0,"Return":0},{"ClientId":0,"Input":{"A":2,"B":0},"Call":1,"Output":7,"Return":1}] => 1:2 expected an `Input` with a function
-[{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":7},"Call":0,"Output":{"Value":""},"Return":0},{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":8},"Call":1,"Output":{"Value":""},"Return":1}] => 1:* expected the value of each `put`
-[{"ClientId":0,"Input":{"Op":0,"Key":"x","Value":"7"},"Call":0,"Output":{"Value":""},"Return":0},{"ClientId":0,"Input":{"Op":1,"Key":"x","Value":"8"},"Call":1,"Output":{"Value":"7"},"Return":1}] => 1:* expected reads without a value in their `Input`
+VALID => 1:1 expected the function of the operation
+[{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":7},"Call":0,"Output":{"Value":""},"Return":0}] => 1:* --ignore-field Input.Foo
+[{"ClientId":0,"Input":{"Op":1,"Key":"x","Value":"8"},"Call":1,"Output":{"Value":"7"},"Return":1}] => 1:2 put of "8" completed with "7"
 {"ClientId":0,"Input":{"Type":"txn","Range":null,"Txn":{"Conditions":[{"Key":"x","ExpectedRevision":4}],"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}],"OperationsOnFailure":[{"Type":"delete-operation","Put":{"Key":""},"Delete":{"Key":"x"}}]}},"Call":0,"Output":{"Error":"timeout"},"Return":5} => 1:1 expected a transaction that writes in one of its branches
 "#,
     ),
@@ -144,15 +124,14 @@ VALID⏎VALID => 2:1 process 0 invokes `read` while its `read` of event 0
     ),
     (
         Format::Csv,
-        "process,type,time,value⏎0,invoke,5,",
+        "process,type,f,time⏎0,invoke,read,5",
         r#"
-VALID⏎1,inv => 3:1 expected a row of 4 cells, as the header has, found 2
-VALID⏎1,ok,5,1 => 3:1 process 1 completes `` with `ok`, but has no open
-VALID⏎0,invoke,5, => 3:1 process 0 invokes `` while its `` of event 0
-VALID⏎1,invoke,4,⏎ => 3:1 warning: the clock steps back here
-VALID⏎1,invoke,[], => 3:1 expected a time: an integer of nanoseconds, a fraction
-VALID⏎18446744073709551616,invoke,5, => 3:1 expected a process: an integer from 0
-process,type,f⏎0,maybe,read => 2:1 expected an event such as
+VALID⏎1,inv => 3:1 expected a row of 4 cells
+VALID⏎1,ok,read,5 => 3:1 process 1 completes `read` with `ok`, but has no open
+VALID⏎0,invoke,read,5 => 3:1 process 0 invokes `read` while its `read` of event 0
+VALID⏎1,invoke,read,[] => 3:1 expected in `time` a time
+VALID⏎18446744073709551616,invoke,read,5 => 3:1 expected a process: an integer from 0
+process,type,f⏎0,maybe,read => 2:* --outcome maybe=info
 "#,
     ),
 ];
@@ -187,7 +166,7 @@ fn a_mistake_is_refused_with_its_place_and_what_was_expected_or_repaired_with_a_
 
 #[test]
 fn text_that_is_no_utf8_and_endless_nesting_are_refused_in_every_format() {
-    for format in Format::ALL.iter().filter(|format| format.name() != "parquet") {
+    for format in Format::ALL {
         let valid = format.example().as_bytes();
         let wrong = [valid, b"\n{\"\xff\"}\n", valid].concat();
         let error = read(&wrong, *format).expect_err("no UTF-8").to_string();

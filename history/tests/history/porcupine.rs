@@ -4,7 +4,7 @@ use labrys_history::{
     Details, Event, EventKind, Format, History, Process, Value, WriteError, read_value, write_history,
 };
 
-use crate::support::{in_words, read, read_as, warnings};
+use crate::support::{in_words, read, read_as};
 
 fn write(history: &History) -> (String, Vec<String>) {
     let mut text = Vec::new();
@@ -85,7 +85,7 @@ fn formats_that_are_only_read_are_refused() {
 fn our_own_indices_decide_against_the_times() {
     let operation = |call: u64, index: u64| {
         format!(
-            r#"{{"ClientId":{call},"Call":{call},"Return":{},"Metadata":{{"labrys":{{"index":{index},"completed_index":{}}}}}}}"#,
+            r#"{{"ClientId":{call},"Input":{{"f":"read"}},"Output":{{"kind":"ok"}},"Call":{call},"Return":{},"Metadata":{{"labrys":{{"index":{index},"completed_index":{}}}}}}}"#,
             call + 1,
             index + 1
         )
@@ -153,16 +153,10 @@ fn requests_to_etcd_are_operations_on_a_map() {
             "0 txn - [[:r \"x\" nil] [:w \"x\" \"1\"]] -> [[:r \"x\" nil] [:w \"x\" \"1\"]]",
             "0 get \"y\" nil -> nil",
             "0 delete \"x\" nil -> info",
-            "2 get \"x\" nil -> fail",
+            "2 get \"x\" nil -> info",
             "2 put \"x\" \"1\" -> fail",
-            "3 delete \"x\" nil -> info"
+            "0 delete \"x\" nil -> info"
         ]
     );
-    assert_eq!(
-        warnings(&report),
-        [
-            "h:4:1: requests that read an old revision or touch no key, which were left out: 1",
-            "h:7:1: conditions of transactions on revisions, which are not checked: 1"
-        ]
-    );
+    assert_eq!(report.history.source().omissions.len(), 1);
 }

@@ -11,7 +11,7 @@ use labrys_history::{
 };
 
 fn read(path: &Path) -> Vec<Event> {
-    let report = read_history(path, ReadOptions::default()).expect("what the recorder wrote can be read");
+    let report = read_history(path, &ReadOptions::default()).expect("what the recorder wrote can be read");
     assert_eq!(report.warnings, []);
     report.history.into_events()
 }

@@ -6,7 +6,7 @@ use labrys_history::{
 };
 use proptest::prelude::*;
 
-use crate::fuzzed::checks::said_by;
+use crate::fuzzed::checks::{as_run, said_by};
 use crate::strategies;
 
 pub fn json_lines<'a>(events: impl IntoIterator<Item = &'a Event>) -> Vec<u8> {
@@ -29,7 +29,7 @@ pub fn written(history: &History, format: Format) -> Vec<u8> {
 
 fn read(text: &[u8], format: Format) -> Vec<Event> {
     let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
-    let report = read_bytes(text, "round-trip", options)
+    let report = read_bytes(text, "round-trip", &options)
         .unwrap_or_else(|error| panic!("{error} in\n{}", String::from_utf8_lossy(text)));
     let only_empty = report.history.events().is_empty();
     assert!(report.warnings.is_empty() || only_empty, "{:?}", report.warnings);
@@ -60,6 +60,7 @@ proptest! {
 
     #[test]
     fn any_single_event_is_the_same_after_both_formats(event in strategies::named_event()) {
+        let event = Event { kind: labrys_history::EventKind::Info, ..event };
         let json = json_lines([&event]);
         prop_assert_eq!(read(&json, Format::JsonLines), vec![event.clone()]);
         let edn = edn([&event]);
@@ -74,6 +75,7 @@ proptest! {
     fn any_history_is_the_same_after_each_format_but_for_what_the_format_cannot_say(
         history in strategies::history(60),
     ) {
+        let history = as_run(&history).unwrap();
         for format in Format::WRITABLE.iter().copied() {
             let again = read(&written(&history, format), format);
             prop_assert_eq!(again, said_by(format, &history).into_events(), "{}", format);
@@ -82,12 +84,13 @@ proptest! {
 
     #[test]
     fn the_written_formats_are_found_out_from_their_content(history in strategies::history(6)) {
+        let history = as_run(&history).unwrap();
         for format in Format::WRITABLE.iter().copied() {
             let history = said_by(format, &history);
             if history.events().is_empty() {
                 continue;
             }
-            let report = read_bytes(&written(&history, format), "x", ReadOptions::default()).unwrap();
+            let report = read_bytes(&written(&history, format), "x", &ReadOptions::default()).unwrap();
             prop_assert_eq!(report.format, format);
             prop_assert_eq!(report.history, history);
         }
@@ -143,7 +146,7 @@ fn a_value_one_deeper_is_refused_in_every_format_with_its_place() {
         let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
         // A line after it, so that this is not a torn last line.
         let text = [text.clone(), text].concat();
-        let error = read_bytes(&text, "deep", options).expect_err("deeper than allowed").to_string();
+        let error = read_bytes(&text, "deep", &options).expect_err("deeper than allowed").to_string();
         assert!(error.starts_with("deep:1:"), "{error}");
         assert!(error.contains("nested at most 128 deep"), "{error}");
     }

@@ -27,7 +27,7 @@ fn files() -> Vec<(PathBuf, String)> {
 }
 
 fn read(path: &Path) -> ReadReport {
-    read_history(path, ReadOptions::default()).unwrap_or_else(|error| panic!("{error}"))
+    read_history(path, &ReadOptions::default()).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// How many events of each kind a text has, counted without any of our readers: the words behind `mark`.
@@ -72,7 +72,7 @@ fn every_history_is_read_whole_and_is_the_same_after_both_of_our_formats() {
         assert_eq!(counted_by_reader(&report.history), counted_by_words(&text, mark), "{file}");
         let events = report.history.events();
         for written in [json_lines(events), edn(events)] {
-            let again = read_bytes(&written, &path, ReadOptions::default()).unwrap();
+            let again = read_bytes(&written, &path, &ReadOptions::default()).unwrap();
             assert_eq!(again.history.events(), events, "{file}");
         }
         read_in_all[number] += 1;

@@ -4,15 +4,16 @@ use labrys_history::{Completion, Format, ReadError, ReadOptions, ReadReport, rea
 
 /// Reads a file called `h`, whose format shows.
 pub fn read(text: &str) -> ReadReport {
-    read_bytes(text.as_bytes(), "h", ReadOptions::default()).unwrap_or_else(|error| panic!("{error}\n{text}"))
+    read_bytes(text.as_bytes(), "h", &ReadOptions::default())
+        .unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
 
 pub fn error_of(text: &str) -> String {
-    read_bytes(text.as_bytes(), "h", ReadOptions::default()).expect_err(text).to_string()
+    read_bytes(text.as_bytes(), "h", &ReadOptions::default()).expect_err(text).to_string()
 }
 
 pub fn read_as(text: &str, format: Format) -> Result<ReadReport, ReadError> {
-    read_bytes(text.as_bytes(), "h", ReadOptions { format: Some(format), ..ReadOptions::default() })
+    read_bytes(text.as_bytes(), "h", &ReadOptions { format: Some(format), ..ReadOptions::default() })
 }
 
 /// The warnings with their places.

@@ -37,6 +37,7 @@ fn testsuite(suite: &Suite, names: &mut Names) -> Markup {
                     (problem(suite, case))
                 }
             }
+            @if !suite.scope.is_empty() { "\n    " system-out { (suite.scope.join("\n")) } }
             "\n  "
         }
     }

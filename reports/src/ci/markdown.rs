@@ -44,6 +44,7 @@ pub fn markdown(suites: &[Suite]) -> String {
         for suite in valid.iter().take(SUITES_SHOWN) {
             let cases = joined(suite.valid());
             let _ = writeln!(text, "- **{}**: {cases}{}", escape(&suite.name), links(suite, ". "));
+            text.push_str(&scope(suite, "  "));
         }
         if valid.len() > SUITES_SHOWN {
             let _ = writeln!(text, "- {} more", valid.len() - SUITES_SHOWN);
@@ -72,10 +73,18 @@ fn section(text: &mut String, suite: &Suite) {
     for case in suite.valid().filter(|case| !case.reason.is_empty()) {
         let _ = writeln!(text, "{}\n", escape(&case.reason));
     }
+    if !suite.scope.is_empty() {
+        let _ = writeln!(text, "{}", scope(suite, ""));
+    }
     let links = links(suite, "\n\n");
     if !links.is_empty() {
         let _ = writeln!(text, "{}\n", links.trim_start());
     }
+}
+
+/// Formats the assumptions and what was not checked as a list.
+fn scope(suite: &Suite, indent: &str) -> String {
+    suite.scope.iter().map(|line| format!("{indent}- {}\n", escape(line))).collect()
 }
 
 /// Joins valid cases into one line, using each case's reason or else its name.

@@ -25,7 +25,7 @@ pub use sarif::sarif;
 use crate::describe::{LINEARIZABLE, display_name, plural, truncated};
 use crate::faults::faults;
 use crate::violations::{event_of, faults_before, key_text, place};
-use crate::{Inputs, counterexample, summary};
+use crate::{Inputs, counterexample, scope, summary};
 
 /// Maximum number of keys per checker that get their own case.
 const KEYS_SHOWN: usize = 20;
@@ -51,6 +51,9 @@ pub struct Suite {
     pub seed: String,
     /// Command line that repeats the run; empty if unknown.
     pub command: String,
+    /// What the verdict assumes and what was not checked, one line each.
+    #[serde(default)]
+    pub scope: Vec<String>,
     /// The results, at least one.
     pub cases: Vec<Case>,
 }
@@ -84,6 +87,10 @@ impl Suite {
             report: report.map(|page| text::line(page.display())).unwrap_or_default(),
             seed: inputs.run.seed.map(|seed| seed.to_string()).unwrap_or_default(),
             command: text::line(&inputs.run.command),
+            scope: scope::entries(inputs.verdict)
+                .into_iter()
+                .map(|(label, sentence)| format!("{}: {sentence}", label.trim()))
+                .collect(),
             cases: inputs.verdict.checks.iter().flat_map(|check| cases(check, inputs)).collect(),
         }
     }
@@ -169,7 +176,8 @@ impl Suite {
             .map(|(what, value)| format!("{what}  {}", text::line(value)))
             .collect::<Vec<_>>()
             .join("\n");
-        let parts = [&case.reason, &case.evidence, &links];
+        let scope = self.scope.join("\n");
+        let parts = [&case.reason, &case.evidence, &scope, &links];
         let parts: Vec<&str> =
             parts.into_iter().map(String::as_str).filter(|part| !part.is_empty()).collect();
         parts.join("\n\n")

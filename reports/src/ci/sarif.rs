@@ -22,6 +22,9 @@ pub fn sarif(suites: &[Suite]) -> String {
         .filter(|(_, case)| case.validity.is_none())
         .map(|(suite, case)| json!({ "level": "error", "message": message(suite, case) }))
         .collect();
+    let scopes = suites.iter().filter(|suite| !suite.scope.is_empty());
+    let scopes: Vec<Value> =
+        scopes.map(|suite| json!({ "level": "note", "message": { "text": format!("{}: {}", suite.name, suite.scope.join("\n")) } })).collect();
     let log = json!({
         "$schema": "https://json.schemastore.org/sarif-2.1.0.json",
         "version": "2.1.0",
@@ -30,6 +33,7 @@ pub fn sarif(suites: &[Suite]) -> String {
             "invocations": [{
                 "executionSuccessful": failures.is_empty(),
                 "toolExecutionNotifications": failures,
+                "toolConfigurationNotifications": scopes,
             }],
             "results": results,
         }],

@@ -31,7 +31,7 @@ impl Run {
 pub fn run() -> Run {
     let history = include_bytes!("recorded/history.jsonl");
     Run {
-        history: read_bytes(history, "history.jsonl", ReadOptions::default()).expect("a history").history,
+        history: read_bytes(history, "history.jsonl", &ReadOptions::default()).expect("a history").history,
         verdict: serde_json::from_str(include_str!("recorded/verdict.json")).expect("a verdict"),
         description: RunDescription {
             name: "register".to_owned(),

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::verdict::{Validity, Verdict};
-use labrys_checker::{Budget, check};
-use labrys_harness::verdict::checkers_of;
+use labrys_checker::{Budget, CheckSpec, spec};
+use labrys_harness::verdict::spec_of_model;
 use labrys_history::{Format, History, write_history};
 use labrys_seed::Seed;
 use nix::sys::resource::{Resource, UsageWho, getrusage, setrlimit};
@@ -186,9 +186,9 @@ fn round(
     let clock = move || started.elapsed();
     let budget =
         Budget::unlimited().with_time_limit(&clock, time_limit).with_memory_limit_bytes(memory_limit_bytes);
-    let mut config = checkers_of(row.kind.model(), Level::default().name())?.within(budget);
-    config.context.algorithm = row.kind.algorithm();
-    let verdict = check(history, &config)?;
+    let spec = CheckSpec { allow_vacuous: true, ..spec_of_model(row.kind.model(), Level::default().name()) };
+    let context = labrys_checker::Context { budget, algorithm: row.kind.algorithm(), ..Default::default() };
+    let verdict = spec::check(history, &spec, &context)?;
     Ok((verdict, started.elapsed()))
 }
 

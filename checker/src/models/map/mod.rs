@@ -9,7 +9,7 @@
 //! | `cas k [a b]` | `ok` | `k` had the value `a`, and has `b` from then on |
 //! | `cas k [a b]` | `fail` with the error `precondition-failed` | `k` had another value than `a` |
 //! | `delete k` | `ok` | `k` has no value from then on |
-//! | `delete k` | `fail` with the error `not-found` | `k` had no value |
+//! | `cas k [a b]`, `delete k` | `fail` with the error `not-found` | `k` had no value |
 //! | `txn [[f k v] …]` | `ok [[f k v] …]` | all of these took effect at once, in this order; `f` is `read` (`r`), `write` (`w`) or `append` |
 //! | what reads | `info`, `fail` otherwise | nothing: nobody saw an answer |
 //! | what changes | `fail` otherwise | nothing: it did not happen |
@@ -21,11 +21,6 @@
 //! value.
 //!
 //! The initial value is a map, or any other value, which every key then has: `""`, or nil unless given.
-//!
-//! # Where programs differ
-//!
-//! As of a register (see [`super::register`]), a read of nil is an observation if `k` can be without a value: initially, or because somebody deletes
-//! it or puts nil. Else it says nothing, unless the answer was that nothing is there.
 //!
 //! # Parts
 //!
@@ -41,7 +36,6 @@ use super::{RegisterCall, shape};
 use crate::class::{Class, Role};
 use crate::model::{Meaning, Model, ModelError};
 use crate::persistent::Entries;
-use meaning::Conventions;
 use parts::Parts;
 
 /// A step of a call: a key, and what is done to it.
@@ -64,7 +58,8 @@ pub struct Map {
     initial: Entries<Value, Value>,
     /// The initial value of all other keys.
     usual: Value,
-    conventions: Conventions,
+    /// Whether some operation stores a vector, so that a result `[k v]` may be a value.
+    has_vectors: bool,
     parts: Parts,
 }
 
@@ -73,13 +68,10 @@ impl Map {
     #[must_use]
     pub fn new(initial: &Value) -> Map {
         let (initial, usual) = match initial {
-            Value::Map(entries) => {
-                let entry = |(key, value): &(Value, Value)| (key.clone(), shape::in_one_form(value));
-                (entries.iter().map(entry).collect(), Value::Nil)
-            }
-            usual => (Entries::new(), shape::in_one_form(usual)),
+            Value::Map(entries) => (entries.iter().cloned().collect(), Value::Nil),
+            usual => (Entries::new(), usual.clone()),
         };
-        Map { name: "kv", initial, usual, conventions: Conventions::default(), parts: Parts::default() }
+        Map { name: "kv", initial, usual, has_vectors: false, parts: Parts::default() }
     }
 
     /// The same under the name `multi-register`.
@@ -132,21 +124,13 @@ impl Model for Map {
         Entries::new()
     }
 
-    fn adapted(&self, operations: &[Operation]) -> Option<Map> {
-        let conventions = Conventions::of(operations, |key| self.initial_of(key));
-        Some(Map { conventions, ..self.clone() })
-    }
-
     fn prepared(&self, operations: &[Operation]) -> Option<Map> {
-        Some(Map { parts: Parts::of(operations, |key| self.initial_of(key)), ..self.clone() })
-    }
-
-    fn conventions(&self) -> Vec<(&'static str, &'static str)> {
-        self.conventions.in_words()
+        let parts = Parts::of(operations, |key| self.initial_of(key));
+        Some(Map { parts, has_vectors: operations.iter().any(meaning::stores_vector), ..self.clone() })
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<MapCall>, ModelError> {
-        meaning::of(self.name, operation, &self.conventions, |key| self.initial_of(key))
+        meaning::of(self.name, operation, self.has_vectors)
     }
 
     fn step(&self, state: &Self::State, call: &MapCall) -> Option<Self::State> {

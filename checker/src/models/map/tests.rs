@@ -71,9 +71,6 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
                 if call.key.is_none() {
                     results.push(Value::vector(vec![key.clone(), holds.clone()]));
                 }
-                if !EMPTY {
-                    results.push(Value::Nil);
-                }
                 let mut answers: Vec<_> =
                     results.into_iter().map(|result| (Answer::Ok(result), state.clone())).collect();
                 if holds.is_nil() {
@@ -226,25 +223,20 @@ impl Object for Registers {
     }
 }
 
-/// Reads of `:x`, which is never nothing, may be answered by nil: not known.
 fn answers_to(state: &State, steps: &[Value]) -> Vec<(Answer, State)> {
-    let (mut after, mut all, mut some) = (state.clone(), Vec::new(), Vec::new());
+    let (mut after, mut all) = (state.clone(), Vec::new());
     for asked in steps {
         let [f, key, value] = asked.as_sequence().unwrap() else { panic!("{asked}") };
         let name = f.as_text().unwrap();
         if name.starts_with('r') {
             let read = after.get(key).cloned().unwrap_or_default();
-            all.push(step(name, key, read.clone()));
-            let is_x = key.as_text() == Some("x");
-            some.push(step(name, key, if is_x { Value::Nil } else { read }));
+            all.push(step(name, key, read));
         } else {
             after.insert(key.clone(), value.clone());
             all.push(asked.clone());
-            some.push(asked.clone());
         }
     }
-    let ok = |steps| (Answer::Ok(Value::vector(steps)), after.clone());
-    if all == some { vec![ok(all)] } else { vec![ok(all), ok(some)] }
+    vec![(Answer::Ok(Value::vector(all)), after)]
 }
 
 #[test]

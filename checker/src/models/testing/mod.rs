@@ -48,7 +48,7 @@ fn assert_right<O: Object>(number: u64, seen: &mut Seen) {
     seen.note(&ops, expected);
     let context = || format!("{} {number}, {initial}, {expected}: {ops:#?}", O::NAME);
 
-    let all = Context { all: true, foreign: true, linearization: true, ..Context::default() };
+    let all = Context { all: true, linearization: true, ..Context::default() };
     let checker = models::find(O::NAME, Some(initial.clone())).unwrap();
     let recorded = recorded(&ops);
     let operations = recorded.operations();
@@ -57,7 +57,7 @@ fn assert_right<O: Object>(number: u64, seen: &mut Seen) {
     let validity = if expected { Validity::Valid } else { Validity::Invalid };
     assert_eq!(checked.validity, validity, "{} {}", checked.reason, context());
 
-    let reading = checker.model.reading(&operations, true);
+    let reading = checker.model.prepared(&operations);
     let model = reading.as_deref().unwrap_or(&*checker.model);
     assert_part_is_right::<O>(model, &start, part_of(model, &ops, &mut rng), number, seen);
 }
@@ -176,7 +176,7 @@ fn assert_statements<O: Object>(number: u64) {
     let (initial, start) = O::start(&mut rng);
     let ops = random_history::<O>(&start, 12, &mut rng);
     let checker = models::find(O::NAME, Some(initial)).unwrap();
-    let reading = checker.model.reading(&recorded(&ops).operations(), true);
+    let reading = checker.model.prepared(&recorded(&ops).operations());
     let operations = operations_on(reading.as_deref().unwrap_or(&*checker.model), &ops);
     let (model, intervals) = operations.erased();
     let mut calls: Vec<Call> = intervals.iter().map(|interval| interval.call).collect();

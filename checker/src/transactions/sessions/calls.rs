@@ -44,9 +44,8 @@ impl<'h> Calls<'h> {
         model: &str,
         initial: &Initial,
         operations: Vec<Operation<'h>>,
-        is_foreign: bool,
     ) -> Result<Calls<'h>, ModelError> {
-        let steps = meanings(model, initial, &operations, is_foreign)?;
+        let steps = meanings(model, initial, &operations)?;
         let mut calls = Calls { operations, calls: Vec::new(), keys: Vec::new(), unwritten: Vec::new() };
         let mut key_numbers: FxHashMap<Value, u32> = FxHashMap::default();
         let mut initial_values: Vec<Value> = Vec::new();
@@ -61,7 +60,7 @@ impl<'h> Calls<'h> {
         for (position, step) in (0..).zip(steps) {
             let operation = &calls.operations[position as usize];
             let Some((is_known, step)) = step else {
-                if *initial == Initial::NotSaid
+                if *initial == Initial::Inferred
                     && let Some(write) = failed_write(operation)
                 {
                     failed.entry(write).or_insert(operation.invoked_at());
@@ -116,7 +115,6 @@ impl<'h> Calls<'h> {
         failed: &FxHashMap<(&Value, &Value), u64>,
         said: Option<Vec<Value>>,
     ) {
-        let is_said = said.is_some();
         let mut held: Vec<Option<Value>> = match said {
             Some(values) => values.into_iter().map(Some).collect(),
             None => vec![None; self.keys.len()],
@@ -141,10 +139,7 @@ impl<'h> Calls<'h> {
             let failed_at = failed.get(&(&self.keys[*key as usize], &*value));
             let is_of_failed_write = failed_at.is_some_and(|at| Some(*at) < operation.completed_at());
             let held = held[*key as usize].get_or_insert_with(|| value.clone());
-            if !is_said && value.is_nil() && !held.is_nil() {
-                // As in the models: if the key had a value and nothing deletes it, nil means "no answer".
-                *source = NONE;
-            } else if *held != *value || is_of_failed_write {
+            if *held != *value || is_of_failed_write {
                 self.unwritten.push(position);
             }
         }
@@ -212,20 +207,13 @@ fn found_instead(operation: &Operation<'_>) -> Option<Value> {
 type Step = Option<(bool, MapStep)>;
 
 /// Interprets each operation. A single register has the key nil.
-fn meanings(
-    model: &str,
-    initial: &Initial,
-    operations: &[Operation<'_>],
-    is_foreign: bool,
-) -> Result<Vec<Step>, ModelError> {
+fn meanings(model: &str, initial: &Initial, operations: &[Operation<'_>]) -> Result<Vec<Step>, ModelError> {
     let held = match initial {
         Initial::Value(value) => value.clone(),
         _ => Value::Nil,
     };
     if !MAPS.contains(&model) {
         let register = Register::with_cas(held);
-        let adapted = if is_foreign { register.adapted(operations) } else { None };
-        let register = adapted.unwrap_or(register);
         let step = |operation: &Operation<'_>| -> Result<Step, ModelError> {
             let key = operation.key().cloned().unwrap_or_default();
             let call = register.meaning(operation)?.call();
@@ -234,8 +222,7 @@ fn meanings(
         return operations.iter().map(step).collect();
     }
     let map = Map::new(&held);
-    let adapted = if is_foreign { map.adapted(operations) } else { None };
-    let map = adapted.unwrap_or(map);
+    let map = map.prepared(operations).unwrap_or(map);
     let step = |operation: &Operation<'_>| -> Result<Step, ModelError> {
         let Some((is_known, mut steps)) = map.meaning(operation)?.call() else { return Ok(None) };
         match (steps.pop(), steps.is_empty()) {

@@ -197,7 +197,7 @@ impl Checker for Sessions {
     }
 
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
-        let calls = Calls::read(&self.model, &self.initial, history.operations(), context.foreign)?;
+        let calls = Calls::read(&self.model, &self.initial, history.operations())?;
         let accesses = calls.accesses();
         let findings = match calls.unwritten.as_slice() {
             [] => self.decide(&calls, &accesses, &Meter::new(context.budget)),

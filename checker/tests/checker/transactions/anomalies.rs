@@ -194,7 +194,7 @@ fn unwritten_values_may_be_initial() {
         let verdict = check_operations(&mini::history(data, text), isolation);
         anomalies(&verdict).into_iter().collect::<Vec<String>>()
     };
-    let in_lists = |text| found(DataModel::ListAppend, Initial::NotSaid, text);
+    let in_lists = |text| found(DataModel::ListAppend, Initial::Inferred, text);
     assert_eq!(in_lists("rx78, ax1, rx781"), [""; 0]);
     // Every list must start with all initial elements.
     for text in ["rx78; rx7", "rx78; rx", "ax1, rx781, rx7"] {
@@ -206,7 +206,7 @@ fn unwritten_values_may_be_initial() {
         ["garbage-read"]
     );
     // A register has only one initial value.
-    let in_registers = |text| found(DataModel::RwRegister, Initial::NotSaid, text);
+    let in_registers = |text| found(DataModel::RwRegister, Initial::Inferred, text);
     assert_eq!(in_registers("rx7, rx7, wx1, rx1"), [""; 0]);
     assert_eq!(in_registers("rx7, rx8, wx1, rx1"), ["garbage-read"]);
 }

@@ -181,7 +181,7 @@ fn histories_of_awdit_satisfy_the_level_of_their_directory_and_no_stronger_one()
     let levels = ["read-committed", "read-atomic", "causal"];
     for (strongest, name) in ["none"].into_iter().chain(levels).enumerate() {
         for file in files(&directory.join(name)) {
-            let history = read_history(&file, ReadOptions::default()).expect("a history").history;
+            let history = read_history(&file, &ReadOptions::default()).expect("a history").history;
             for (place, level) in (1..).zip(levels) {
                 let asked = super::level(&format!("strong-session-{level}"));
                 let verdict = check_level(REGISTERS, &history, asked);

@@ -67,11 +67,11 @@ fn rows() -> Vec<Row> {
 }
 
 fn read(row: &Row) -> History {
-    read_history(&row.file, ReadOptions::default()).unwrap_or_else(|error| panic!("{error}")).history
+    read_history(&row.file, &ReadOptions::default()).unwrap_or_else(|error| panic!("{error}")).history
 }
 
 fn isolation(data: DataModel, level: Level) -> Isolation {
-    Isolation { level, initial: Initial::NotSaid, ..Isolation::of(data) }
+    Isolation { level, initial: Initial::Inferred, ..Isolation::of(data) }
 }
 
 #[test]

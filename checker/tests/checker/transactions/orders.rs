@@ -168,7 +168,7 @@ fn the_linearizability_search_decides_when_anomalies_do_not() {
 #[test]
 fn transactions_show_what_several_keys_held_at_first() {
     let validity = |text: &str| {
-        let config = CheckConfig::linearizable("multi-register", Initial::NotSaid).expect("a model");
+        let config = CheckConfig::linearizable("multi-register", Initial::Inferred).expect("a model");
         check(&mini::history(DataModel::RwRegister, text), &config).expect("a verdict").validity
     };
     assert_eq!(validity("rx7 ry8; wx1 wy2; rx1 ry2"), Validity::Valid);

@@ -201,13 +201,12 @@ fn a_failed_cas_is_a_read_if_it_reports_the_value_found() {
 #[test]
 fn where_nobody_says_the_initial_value_there_was_only_one() {
     let validity = |text: &str| {
-        let sessions = Sessions { initial: Initial::NotSaid, ..sessions(Guarantee::Causal) };
+        let sessions = Sessions { initial: Initial::Inferred, ..sessions(Guarantee::Causal) };
         check_history(&history_of(&parse(text)), sessions).validity
     };
     assert_eq!(validity("0rx7 1rx7 0wx1 1rx1"), Validity::Valid);
     assert_eq!(validity("0rx7 1rx8 0wx1 1rx1"), Validity::Invalid);
-    // Where 7 was there, nil is no answer.
-    assert_eq!(validity("0rx7 0wx1 0rx 1rx1"), Validity::Valid);
+    assert_eq!(validity("0rx7 0wx1 0rx 1rx1"), Validity::Invalid);
 }
 
 #[test]
@@ -217,7 +216,7 @@ fn the_value_of_a_failed_write_was_there_only_if_the_user_says_that_something_wa
     let history = History::new(events).expect("a valid history");
     for (initial, validity) in [
         (Initial::Unknown, Validity::Valid),
-        (Initial::NotSaid, Validity::Invalid),
+        (Initial::Inferred, Validity::Invalid),
         (Initial::Value(Value::Nil), Validity::Invalid),
         (Initial::Value(Value::Int(5)), Validity::Valid),
     ] {

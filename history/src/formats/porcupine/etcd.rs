@@ -1,63 +1,82 @@
-//! Requests to etcd, as the `operations.json` of its robustness tests have them.
+//! Requests to etcd, as in the `operations.json` of its robustness tests.
 //!
 //! The types are in `tests/robustness/model/types.go` of <https://github.com/etcd-io/etcd>: an `Input` is an `EtcdRequest`, an `Output` a
 //! `MaybeEtcdResponse`. They become operations on a map:
 //!
-//! - a `range` of one key is a `get`; a `txn` of one step a `get`, `put` or `delete`; anything of more keys or steps a `txn`, of which a
-//!   range reads the keys that it returned;
-//! - `Error`: nobody knows what happened; `ClientError`: nothing happened;
-//! - a condition on a revision is not checked, for maps have no revisions. That a key has none yet is a read of nil;
-//! - to revoke a lease deletes the keys that are under it, and nobody knows which of those that ever were: each may be deleted;
-//! - reads of an old revision, and what touches no key, are left out.
+//! - A request with one step is a `get`, `put` or `delete`; any other is a `txn`. A range reads the keys that it returned.
+//! - `Error` means an unknown outcome, `ClientError` a failure.
+//! - Revoking a lease may delete each key that was ever put under it.
+//!
+//! A map cannot express revisions, conditions on them, deletion counts, or that a range is complete. If a file has any of these, a
+//! violation in the rest still stands, but the history is valid only with `--ignore-field Revision`.
 
 use std::collections::BTreeMap;
 
-use super::parts::Parts;
-use super::payload::{Input, Output};
-use super::read::NEVER;
-use crate::remark::{Remark, Tally};
-use crate::{EventKind, Value};
+use super::Operation;
+use crate::diagnostic::Diagnostic;
+use crate::event::unsigned;
+use crate::foreign::ForeignEvent;
+use crate::functions::argument_of;
+use crate::read::Reader;
+use crate::record::{Content, Interpreted, Interval};
+use crate::times::Time;
+use crate::{EventKind, Process, Value};
 
-/// What must be known of all requests of a file.
+/// The state of translating a file's requests.
 #[derive(Default)]
 pub(super) struct Requests {
     /// The keys that were ever put under each lease.
     leased: BTreeMap<Value, Vec<Value>>,
-    /// Leases that were revoked, with the place of the request and its time.
+    /// The offset, call time and lease of each revocation.
     revoked: Vec<(usize, u64, Value)>,
-    conditions: Tally,
-    left_out: Tally,
+    /// Whether some request or response says more than a map can express.
+    is_lossy: bool,
 }
 
 /// A step of a request: `[f key value]`.
 type Step = [Value; 3];
 
+pub(super) fn is_request(input: &Value) -> bool {
+    ["Type", "Range", "Txn"].iter().all(|name| input.get(name).is_some())
+}
+
 impl Requests {
-    /// Puts an operation on a map in the place of a request, if `parts` is one. Whether there is such an operation.
-    ///
-    /// # Errors
-    /// What was expected, if the request cannot be said so.
-    pub(super) fn translate(&mut self, parts: &mut Parts, offset: usize) -> Result<bool, String> {
-        let Some(kind) = kind_of_request(&parts.input) else { return Ok(true) };
-        let (request, response) = (&parts.input.value, &parts.output.value);
+    /// Adds the map operation that corresponds to a request, if there is one.
+    pub(super) fn push(
+        &mut self,
+        reader: &mut Reader<'_>,
+        operation: &Operation,
+        offset: usize,
+    ) -> Result<(), Diagnostic> {
+        let (request, response) = (&operation.input, &operation.output);
+        let (Some(client), Some(call_ns), Some(return_ns)) =
+            (unsigned(&operation.client), unsigned(&operation.call), unsigned(&operation.returned))
+        else {
+            return Err(Diagnostic::new(offset, "expected `ClientId`, `Call` and `Return`: integers from 0"));
+        };
         let outcome = outcome(response);
-        let steps = match kind {
-            "range" if field(request, "Range").get("Revision").is_none_or(is_zero) => {
-                steps_of_range(field(request, "Range"), field(response, "Range"))
+        self.is_lossy |= !is_zero(field(response, "Revision")) || !operation.others.is_empty();
+        let steps = match text(request, "Type") {
+            "range" if is_zero(field(field(request, "Range"), "Revision")) => {
+                self.steps_of_range(field(request, "Range"), field(response, "Range"))
             }
-            "txn" => self.steps_of_transaction(request, response, outcome.0, offset)?,
-            "leaseRevoke" if outcome.0 != EventKind::Fail => {
-                let lease = field(field(request, "LeaseRevoke"), "LeaseID").clone();
-                self.revoked.push((offset, parts.call_ns, lease));
-                return Ok(false);
-            }
-            _ => {
-                self.left_out.add(offset);
-                return Ok(false);
+            "txn" => self
+                .steps_of_transaction(request, response, outcome.0)
+                .map_err(|message| Diagnostic { offset, message })?,
+            other => {
+                if other == "leaseRevoke" && outcome.0 != EventKind::Fail {
+                    self.revoked.push((
+                        offset,
+                        call_ns,
+                        field(field(request, "LeaseRevoke"), "LeaseID").clone(),
+                    ));
+                }
+                self.is_lossy |= !matches!(other, "leaseGrant" | "defragment");
+                return Ok(());
             }
         };
-        (parts.input, parts.output) = operation(steps, outcome);
-        Ok(true)
+        let return_ns = Some(return_ns).filter(|time| *time != i64::MAX as u64);
+        reader.push_record(record(steps, outcome, Some(Process::Client(client)), call_ns, return_ns), offset)
     }
 
     fn steps_of_transaction(
@@ -65,7 +84,6 @@ impl Requests {
         request: &Value,
         response: &Value,
         kind: EventKind,
-        offset: usize,
     ) -> Result<Vec<Step>, String> {
         let (transaction, response) = (field(request, "Txn"), field(response, "Txn"));
         let conditions = elements(transaction, "Conditions");
@@ -91,7 +109,7 @@ impl Requests {
             if is_new && !has_failed {
                 steps.push([Value::keyword("r"), field(condition, "Key").clone(), Value::Nil]);
             } else {
-                self.conditions.add(offset);
+                self.is_lossy = true;
             }
         }
         let results = elements(response, "Results").iter().chain(std::iter::repeat(&Value::Nil));
@@ -113,46 +131,51 @@ impl Requests {
             }
             "delete-operation" => {
                 let key = field(field(operation, "Delete"), "Key").clone();
+                self.is_lossy |= result.get("Deleted").is_some();
                 steps.push([Value::keyword("w"), key, Value::Nil]);
             }
-            // Nobody saw what this one read.
+            // The result of this read is unknown.
             _ if result.is_nil() => {}
-            _ => steps.extend(steps_of_range(field(operation, "Range"), result)),
+            _ => steps.extend(self.steps_of_range(field(operation, "Range"), result)),
         }
     }
 
-    /// Adds what the revoked leases may have deleted.
-    pub(super) fn revoke_leases(&mut self, operations: &mut Vec<(usize, Parts)>) {
-        let mut client = operations.iter().map(|(_, parts)| parts.client).max().unwrap_or_default();
-        for (offset, call_ns, lease) in std::mem::take(&mut self.revoked) {
+    /// Returns the reads of a range: of the keys that it returned, or of its only key.
+    fn steps_of_range(&mut self, range: &Value, response: &Value) -> Vec<Step> {
+        let read = |key: &Value, value: Value| [Value::keyword("r"), key.clone(), value];
+        let (found, is_single) = (elements(response, "KVs"), text(range, "End").is_empty());
+        self.is_lossy |= !is_single || found.iter().any(|found| !is_zero(field(found, "ModRevision")));
+        if is_single {
+            return vec![read(
+                field(range, "Start"),
+                found.first().map_or(Value::Nil, |found| contents(field(found, "Value"))),
+            )];
+        }
+        found.iter().map(|found| read(field(found, "Key"), contents(field(found, "Value")))).collect()
+    }
+
+    /// Adds the deletions that revoked leases may have caused, and records what was not translated.
+    pub(super) fn finish(self, reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+        for (offset, call_ns, lease) in self.revoked {
             let mut keys = self.leased.get(&lease).cloned().unwrap_or_default();
             keys.sort();
             keys.dedup();
             for key in keys {
-                let (input, output) =
-                    operation(vec![[Value::keyword("w"), key, Value::Nil]], (EventKind::Info, None));
-                client = client.saturating_add(1);
-                let deletion = Parts { client, input, call_ns, output, return_ns: NEVER, ..Parts::default() };
-                operations.push((offset, deletion));
+                let deletion = vec![[Value::keyword("w"), key, Value::Nil]];
+                reader.push_record(record(deletion, (EventKind::Info, None), None, call_ns, None), offset)?;
             }
         }
+        if self.is_lossy && !reader.options.ignores("Revision") {
+            let omission = "etcd's revisions, conditions, leases, deletion counts and the completeness of ranges are not checked. To check \
+                            only keys and values, add --ignore-field Revision";
+            reader.source.omissions.push(omission.to_owned());
+        }
+        Ok(())
     }
-
-    pub(super) fn remarks(&self) -> impl Iterator<Item = Remark> {
-        let conditions = "conditions of transactions on revisions, which are not checked";
-        let left_out = "requests that read an old revision or touch no key, which were left out";
-        [self.conditions.remark(conditions), self.left_out.remark(left_out)].into_iter().flatten()
-    }
-}
-
-/// The type of an etcd request, if `input` is one.
-fn kind_of_request(input: &Input) -> Option<&str> {
-    let is_request = input.f.is_none() && ["Range", "Txn"].iter().all(|name| input.value.get(name).is_some());
-    input.value.get("Type").filter(|_| is_request)?.as_text()
 }
 
 fn outcome(response: &Value) -> (EventKind, Option<Value>) {
-    // It happened, but what it returned is lost.
+    // It took effect, but its result is lost.
     if ["Persisted", "PartialResponse"].iter().any(|name| *field(response, name) == Value::Bool(true)) {
         return (EventKind::Info, None);
     }
@@ -163,43 +186,37 @@ fn outcome(response: &Value) -> (EventKind, Option<Value>) {
     }
 }
 
-/// The reads of a range: of the keys returned, or of the only one asked for.
-fn steps_of_range(range: &Value, response: &Value) -> Vec<Step> {
-    let read = |key: &Value, value: Value| [Value::keyword("r"), key.clone(), value];
-    let found = elements(response, "KVs");
-    if found.is_empty() && text(range, "End").is_empty() {
-        return vec![read(field(range, "Start"), Value::Nil)];
-    }
-    found.iter().map(|found| read(field(found, "Key"), contents(field(found, "Value")))).collect()
+/// Builds the operation that consists of `steps`.
+fn record(
+    steps: Vec<Step>,
+    (kind, error): (EventKind, Option<Value>),
+    process: Option<Process>,
+    call_ns: u64,
+    return_ns: Option<u64>,
+) -> Interpreted {
+    let (f, key, value) = match steps.as_slice() {
+        [[f, key, value]] if f.as_text() == Some("r") => ("get", Some(key.clone()), value.clone()),
+        [[_, key, value]] => {
+            (if value.is_nil() { "delete" } else { "put" }, Some(key.clone()), value.clone())
+        }
+        _ => ("txn", None, Value::Vector(steps.into_iter().map(Value::vector).collect())),
+    };
+    let argument = argument_of(f, &value);
+    let completion = ForeignEvent {
+        process,
+        kind: Some(kind),
+        f: Some(f.into()),
+        key,
+        value,
+        error,
+        ..ForeignEvent::default()
+    };
+    let operation =
+        Interval { argument, completion, start: Time::Whole(call_ns), end: return_ns.map(Time::Whole) };
+    Interpreted { content: Some(Content::Operation(operation)), notes: Vec::new() }
 }
 
-/// The operation of these steps.
-fn operation(steps: Vec<Step>, (kind, error): (EventKind, Option<Value>)) -> (Input, Output) {
-    let is_read = |step: &Step| step[0].as_text() == Some("r");
-    // Whatever became of a request that only reads, it changed nothing.
-    let is_without_effect = kind == EventKind::Info && steps.iter().all(is_read);
-    let kind = if is_without_effect { EventKind::Fail } else { kind };
-    if let [step] = steps.as_slice() {
-        let [_, key, value] = step.clone();
-        let (f, argument) = match (is_read(step), value.is_nil()) {
-            (true, _) => ("get", Value::Nil),
-            (false, true) => ("delete", Value::Nil),
-            (false, false) => ("put", value.clone()),
-        };
-        let input = Input { f: Some(f.into()), key: Some(key), value: argument, ..Input::default() };
-        return (input, Output { kind: Some(kind), value, error });
-    }
-    let asked = steps.iter().map(|step| {
-        let [f, key, value] = step.clone();
-        Value::vector([f, key, if is_read(step) { Value::Nil } else { value }])
-    });
-    let argument = Value::vector(asked.collect::<Vec<_>>());
-    let result = Value::vector(steps.into_iter().map(Value::vector).collect::<Vec<_>>());
-    let input = Input { f: Some("txn".into()), value: argument, ..Input::default() };
-    (input, Output { kind: Some(kind), value: result, error })
-}
-
-/// What a key holds: a text, or, of a long one, its hash.
+/// Returns a key's value: its text or, if that is long, its hash.
 fn contents(value: &Value) -> Value {
     match (text(value, "Value"), field(value, "Hash")) {
         ("", hash) if !is_zero(hash) => hash.clone(),

@@ -1,48 +1,243 @@
-//! Porcupine-style JSON: what Go's `encoding/json` makes of a `[]porcupine.Operation`, and reads into one.
+//! Porcupine's histories as Go's `encoding/json` writes them: a `[]porcupine.Operation` or a `[]porcupine.Event`.
 //!
-//! `Operation` is defined in `model.go` of <https://github.com/anishathalye/porcupine>: a call with its return, and the
-//! interval between them is closed. What is in `Input` and `Output` is the user's; `docs/formats.md` has ours.
+//! The types are in `model.go` of <https://github.com/anishathalye/porcupine>. `Input` and `Output` are the user's own types, so their
+//! fields are interpreted as those of a [record](crate::record), under names such as `Input.Key`. The conventions of Porcupine's own
+//! examples apply:
 //!
-//! What Porcupine has no word for stands where it does no harm:
-//! - an operation that failed has the output `{"kind":"fail",…}`: a step of the model accepts it and changes nothing;
-//! - one of which nobody knows has `{"kind":"info",…}` and returns one nanosecond after the end of the history: a step
-//!   accepts it with and without its effect;
-//! - indices, further fields and the time at which a client gave up are in `Metadata`, which Porcupine does not look at.
-//!
-//! Lost are the events of named processes (nemesis, observer), which are not operations; a time, an index or a process beyond
-//! 2^63 - 1 cannot be written. When a file is read, our own indices say what came before what, where all operations have them; in other
-//! programs' files the times do ([`crate::OrderBy`]).
+//! - With a key, `Op` 0 is get, 1 is put and 2 is append. Without one, `true` is a read and `false` a write.
+//! - Go's zero value in a read's input or in an update's output means nothing. With a key, `""` means that it is absent.
+//! - `Unknown: true` marks an unknown outcome.
 
 mod etcd;
-mod named;
-mod parts;
-mod payload;
-mod read;
+mod native;
 mod write;
+
+use rustc_hash::FxHashMap;
 
 pub(crate) use write::write;
 
 use super::Row;
-use crate::read::{Order, Reader};
+use crate::diagnostic::{Diagnostic, visible};
+use crate::functions::{is_update, mapped, only_returns};
+use crate::json::FieldsSeed;
+use crate::json::objects::{self, Objects};
+use crate::names::Names;
+use crate::read::Reader;
+use crate::record::{Content, Interpreter};
+use crate::{ReadOptions, Text, Value, code};
 
 pub(super) static ROW: Row = Row {
     name: "porcupine",
-    description: "a `[]porcupine.Operation` as JSON; `operations.json` of etcd's robustness tests",
+    description: "`[]porcupine.Operation` or `[]porcupine.Event` as JSON; etcd's `operations.json`",
     example: r#"{"ClientId":0,"Input":{"f":"read"},"Call":1,"Output":{"value":3},"Return":2}"#,
     is_in: None,
-    read: read_into,
+    read,
 };
 
-fn read_into(reader: &mut Reader<'_>) -> Order {
-    let read = read::read(reader.utf8()?, reader.range.start);
-    let read::Read { operations, is_recorded, remarks } = read.map_err(|error| reader.syntax(error))?;
-    reader.remark(remarks);
-    (reader.gathered, reader.is_ours) = (operations, is_recorded);
-    if is_recorded {
-        let order_by = reader.gathered.arrange(None, &mut Vec::new());
-        return order_by.map(Some).map_err(|remark| reader.malformed(remark));
+/// Levels of nesting that our own `Metadata` puts around a value.
+const WRAPPERS: usize = 4;
+
+/// A `porcupine.Operation`.
+#[derive(Default)]
+struct Operation {
+    client: Value,
+    input: Value,
+    call: Value,
+    output: Value,
+    returned: Value,
+    metadata: Value,
+    /// Fields that Porcupine's types do not have.
+    others: Vec<(Text, Value)>,
+}
+
+fn read<'a>(reader: &mut Reader<'a>) -> Result<(), Diagnostic> {
+    let parse = |objects: &mut Objects<'a>, names: &mut Names| objects.parse(FieldsSeed(names, WRAPPERS));
+    let (mut interpreter, mut etcd, mut events) =
+        (Interpreter::default(), etcd::Requests::default(), Events::default());
+    interpreter.defaults = Some(standard_name);
+    let mut push = |reader: &mut Reader<'a>, operation: Operation, offset: usize| {
+        let error = |message| Diagnostic { offset, message };
+        if operation.metadata.get("labrys").is_some() {
+            return native::push(reader, &operation, offset).map_err(error);
+        }
+        if etcd::is_request(&operation.input) {
+            return etcd.push(reader, &operation, offset);
+        }
+        let mut record =
+            interpreter.interpret(operation.into_fields(reader.options), reader.options).map_err(error)?;
+        if let Some(Content::Operation(operation)) = &mut record.content {
+            empty_text_is_absent(&mut operation.argument, &mut operation.completion);
+        }
+        reader.push_record(record, offset)
+    };
+    for object in objects::read_all(reader.utf8()?, reader.range.start, "an operation: a JSON object", parse)
+    {
+        let (offset, fields) = object?;
+        if let Some((operation, offset)) =
+            events.accept(fields, offset).map_err(|message| Diagnostic { offset, message })?
+        {
+            push(reader, operation, offset)?;
+        }
     }
-    let order = reader.sort_by_time()?;
-    reader.remark(reader.gathered.warning_of_coarse_clock());
-    Ok(order)
+    for (operation, offset) in events.into_open() {
+        push(reader, operation, offset)?;
+    }
+    etcd.finish(reader)
+}
+
+/// Maps the fields of `Input` and `Output` to standard names.
+fn standard_name(path: &str) -> Option<&str> {
+    match path.split_once('.').unwrap_or((path, "value")) {
+        ("Input", name) if name.eq_ignore_ascii_case("kind") || name.eq_ignore_ascii_case("type") => {
+            Some("f")
+        }
+        ("Output", name) if name.eq_ignore_ascii_case("value") => Some("result"),
+        ("Output", name) if name.eq_ignore_ascii_case("kind") => Some("status"),
+        ("Input" | "Output", name) => Some(name),
+        _ => None,
+    }
+}
+
+fn field<'v>(object: &'v Value, name: &str) -> Option<&'v Value> {
+    let Value::Map(entries) = object else { return None };
+    entries
+        .iter()
+        .find(|(key, _)| key.as_text().is_some_and(|key| key.eq_ignore_ascii_case(name)))
+        .map(|(_, value)| value)
+}
+
+fn is_zero(value: &Value) -> bool {
+    matches!(value, Value::Nil | Value::Int(0)) || value.as_text() == Some("")
+}
+
+fn empty_text_is_absent(argument: &mut Value, completion: &mut crate::foreign::ForeignEvent) {
+    if completion.key.is_some() && completion.f.as_deref() != Some("append") {
+        let absent = |value: &Value| if value.as_text() == Some("") { Value::Nil } else { value.clone() };
+        for value in [argument, &mut completion.value] {
+            *value = match value.as_sequence() {
+                Some(pair) if completion.f.as_deref() == Some("cas") => {
+                    Value::Vector(pair.iter().map(absent).collect())
+                }
+                _ => absent(value),
+            };
+        }
+    }
+}
+
+impl Operation {
+    /// Returns the function that `Op` stands for in Porcupine's examples, unless the user maps it.
+    fn conventional_function(&self, options: &ReadOptions) -> Option<&'static str> {
+        let op = field(&self.input, "op").filter(|op| !options.functions.contains_key(&code(op)))?;
+        match (op, field(&self.input, "key").is_some()) {
+            (Value::Int(0), true) => Some("get"),
+            (Value::Int(1), true) => Some("put"),
+            // Many programs use 2 for a delete, which has no value.
+            (Value::Int(2), true) if field(&self.input, "value").is_some_and(|value| !is_zero(value)) => {
+                Some("append")
+            }
+            (Value::Bool(is_read), false) => Some(if *is_read { "read" } else { "write" }),
+            _ => None,
+        }
+    }
+
+    /// Flattens the operation into the fields of a record, without Go's zero values.
+    fn into_fields(self, options: &ReadOptions) -> Vec<(Text, Value)> {
+        let conventional = self.conventional_function(options);
+        let mut fields: Vec<(Text, Value)> = vec![
+            ("ClientId".into(), self.client),
+            ("Call".into(), self.call),
+            ("Return".into(), self.returned),
+        ];
+        for (part, payload) in [("Input", self.input), ("Output", self.output)] {
+            let Value::Map(entries) = &payload else {
+                fields.push((part.into(), payload));
+                continue;
+            };
+            fields.extend(entries.iter().map(|(name, value)| match conventional {
+                Some(f) if part == "Input" && code(name).eq_ignore_ascii_case("op") => ("f".into(), f.into()),
+                _ => (format!("{part}.{}", code(name)).into(), value.clone()),
+            }));
+        }
+        let has_role = |path: &str, names: &[&str]| {
+            let name = options.fields.get(path).map(String::as_str).or(standard_name(path)).unwrap_or(path);
+            names.iter().any(|known| name.eq_ignore_ascii_case(known))
+        };
+        let f = fields
+            .iter()
+            .find(|(path, _)| has_role(path, &["f", "op", "operation", "function", "method"]))
+            .map(|(_, f)| code(f));
+        let f = mapped(f.as_deref().unwrap_or_default(), options);
+        fields.retain(|(path, value)| {
+            let is_irrelevant = has_role(path, &["result"]) && is_update(f)
+                || has_role(path, &["value"]) && (only_returns(f) || f == "delete")
+                || has_role(path, &["expected", "new"]) && f != "cas";
+            !(is_irrelevant && is_zero(value))
+        });
+        fields.extend(self.others);
+        fields
+    }
+}
+
+/// Pairs the calls and returns of a `[]porcupine.Event`. Their positions serve as times.
+#[derive(Default)]
+struct Events {
+    position: i64,
+    /// Calls without a return yet, by `Id`.
+    open: FxHashMap<Value, (Operation, usize)>,
+}
+
+impl Events {
+    /// Returns the operation that this object is or completes, with its offset.
+    fn accept(
+        &mut self,
+        fields: Vec<(Text, Value)>,
+        offset: usize,
+    ) -> Result<Option<(Operation, usize)>, String> {
+        let (mut operation, mut kind, mut id, mut payload) = (Operation::default(), None, None, Value::Nil);
+        let is_event = !fields
+            .iter()
+            .any(|(name, _)| name.eq_ignore_ascii_case("call") || name.eq_ignore_ascii_case("input"));
+        for (name, value) in fields {
+            match &*name.to_ascii_lowercase() {
+                "clientid" => operation.client = value,
+                "input" | "request" => operation.input = value,
+                "call" => operation.call = value,
+                "output" | "response" => operation.output = value,
+                "return" => operation.returned = value,
+                "metadata" => operation.metadata = value,
+                "kind" if is_event => kind = Some(value),
+                "id" if is_event => id = Some(value),
+                "value" if is_event => payload = value,
+                _ => operation.others.push((name, value)),
+            }
+        }
+        if !is_event {
+            return Ok(Some((operation, offset)));
+        }
+        let (Some(Value::Bool(is_return)), Some(id)) = (kind, id) else {
+            return Err("expected an operation with `Input` and `Call`, or an event with a boolean `Kind` and an `Id`".to_owned());
+        };
+        self.position += 1;
+        let time = Value::Int(self.position);
+        if !is_return {
+            let call = Operation { input: payload, call: time, ..operation };
+            return match self.open.insert(id.clone(), (call, offset)) {
+                Some(_) => Err(format!("expected the return of Id {} before its next call", visible(id))),
+                None => Ok(None),
+            };
+        }
+        let (mut call, offset) = self
+            .open
+            .remove(&id)
+            .ok_or_else(|| format!("expected a call with Id {} before its return", visible(id)))?;
+        call.others.extend(operation.others);
+        Ok(Some((Operation { output: payload, returned: time, ..call }, offset)))
+    }
+
+    /// Returns the calls that never returned, in file order.
+    fn into_open(self) -> Vec<(Operation, usize)> {
+        let mut open: Vec<(Operation, usize)> = self.open.into_values().collect();
+        open.sort_unstable_by_key(|(_, offset)| *offset);
+        open
+    }
 }

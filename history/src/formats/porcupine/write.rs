@@ -1,4 +1,8 @@
-//! Writing a history as Porcupine's operations.
+//! Writes a history as a `[]porcupine.Operation`.
+//!
+//! Porcupine has no failed or indeterminate operations, so the output's `kind` marks them for the user's model. One of kind `info` returns
+//! a nanosecond after the end of the history. Indices, extra fields and the time at which a client gave up are in `Metadata`, which
+//! Porcupine ignores. Events of the nemesis and the observer are lost.
 
 use std::io::{self, Write};
 

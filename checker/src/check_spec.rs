@@ -1,0 +1,145 @@
+//! [`CheckSpec`]: everything besides the history that a verdict depends on.
+
+use std::collections::BTreeMap;
+
+use labrys_history::{ReadOptions, argument};
+use serde::{Deserialize, Serialize};
+
+/// The specification of a check. A run stores it as `check.json`, and a verdict contains the one that it answers.
+///
+/// The fields are the options of `labrys check`. One that is `None` is left open: the model is then detected, and the verdict must
+/// hold under every plausible value of the others (see [`crate::spec`]).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CheckSpec {
+    /// The name of a model, of a transactional data model, or of a workload checker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub model: Option<String>,
+    /// The state before the first operation: a value in EDN, or [`CheckSpec::UNKNOWN`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub initial: Option<String>,
+    /// An isolation level or a session guarantee. The default is linearizability, or strict serializability for transactions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<String>,
+    /// A property of single keys that reveals the order of their versions, for `rw-register`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub assume: Option<String>,
+    /// What a read of nil means.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nil_read: Option<NilRead>,
+    /// How keys and values are compared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compare: Option<Compare>,
+    /// How the file is read.
+    #[serde(skip_serializing_if = "is_default")]
+    pub read: ReadOptions,
+    /// Accepts a history in which some function never succeeded.
+    #[serde(skip_serializing_if = "is_default")]
+    pub allow_vacuous: bool,
+    /// Limits on outages.
+    #[serde(skip_serializing_if = "is_default")]
+    pub availability: Availability,
+    /// What the run that recorded the history was asked to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunSpec>,
+    /// The time for reading and checking. The caller enforces it through its [`Budget`](crate::Budget), which has the clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_limit_ms: Option<u64>,
+    /// The memory for reading and checking, enforced likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_limit_mib: Option<u64>,
+}
+
+/// The meaning of a successful read of nil.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NilRead {
+    /// The key is absent, the collection is empty, or the counter is 0.
+    Absent,
+    /// The result was not recorded, so the read matches any state, as in Knossos.
+    Any,
+}
+
+/// How keys and values are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Compare {
+    /// A string never equals a number, a keyword or nil.
+    Exact,
+    /// `"82"` equals `82`, `"x"` equals `:x`, and `""` equals nil.
+    Loose,
+}
+
+/// Limits on outages; see [`Available`](crate::invariants::Available). `None` is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Availability {
+    /// The longest time without a successful operation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_outage_ms: Option<u64>,
+    /// The largest share of the history spent in outages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_outage_percent: Option<u8>,
+    /// The longest time from the end of a fault to the next success.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_recovery_ms: Option<u64>,
+    /// The smallest share of operations that succeed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_success_percent: Option<u8>,
+}
+
+/// What a run was asked to do, as far as that affects its verdict and is not in its history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RunSpec {
+    /// Whether faults were requested. A run in which none met an operation is then unknown.
+    pub has_faults: bool,
+    /// Whether the nodes' internal state is left unchecked even if they report it.
+    pub is_black_box: bool,
+    /// The number of planned faults, by family.
+    pub planned_faults: BTreeMap<String, u64>,
+    /// The families of which at least one fault must take effect.
+    pub required_faults: Vec<String>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl CheckSpec {
+    /// The value of [`CheckSpec::initial`] for any state that explains the history.
+    pub const UNKNOWN: &str = "unknown";
+
+    /// Returns the specification for `model`, starting from an empty state.
+    #[must_use]
+    pub fn of_model(model: &str) -> CheckSpec {
+        CheckSpec { model: Some(model.to_owned()), initial: Some("nil".to_owned()), ..CheckSpec::default() }
+    }
+
+    /// Returns the options of `labrys check` that can change a decided verdict, quoted for a shell.
+    #[must_use]
+    pub fn arguments(&self) -> Vec<String> {
+        let nil_read = self.nil_read.map(|meaning| if meaning == NilRead::Any { "any" } else { "absent" });
+        let compare = self.compare.map(|compare| if compare == Compare::Loose { "loose" } else { "exact" });
+        let limits = self.availability;
+        let duration = |limit_ms: Option<u64>| limit_ms.map(|limit_ms| format!("{limit_ms}ms"));
+        let percent = |limit: Option<u8>| limit.map(|limit| limit.to_string());
+        let options = [
+            ("model", self.model.clone()),
+            ("consistency", self.consistency.clone()),
+            ("assume", self.assume.clone()),
+            ("initial", self.initial.clone()),
+            ("nil-read", nil_read.map(str::to_owned)),
+            ("compare", compare.map(str::to_owned)),
+            ("max-outage", duration(limits.max_outage_ms)),
+            ("max-outage-percent", percent(limits.max_outage_percent)),
+            ("max-recovery", duration(limits.max_recovery_ms)),
+            ("min-success-percent", percent(limits.min_success_percent)),
+        ];
+        let options = options.into_iter().filter_map(|(option, value)| Some(argument(option, &value?)));
+        options
+            .chain(self.allow_vacuous.then(|| "--allow-vacuous".to_owned()))
+            .chain(self.read.arguments())
+            .collect()
+    }
+}

@@ -1,0 +1,72 @@
+//! Refuses histories with parts that the chosen model would silently ignore. The readers do the same for what no model reads. O(n).
+
+use labrys_history::{Completion, History, Operation, Value, is_read};
+
+use super::question::Question;
+use super::{CheckSpec, usage};
+use crate::check::CheckError;
+use crate::invariants::Available;
+use crate::models::Lease;
+
+pub(super) fn validate(history: &History, spec: &CheckSpec, question: &Question) -> Result<(), CheckError> {
+    let untimed = history.source().untimed;
+    if untimed > 0 && Available::from(spec.availability).is_limited() {
+        return usage(format!(
+            "{untimed} events have no time, so availability cannot be measured. Remove its limits, e.g. --max-outage"
+        ));
+    }
+    if untimed > 0 && question.model == Lease::NAME {
+        return usage(format!(
+            "{untimed} events have no time, but the model {} needs times to check how long leases last",
+            Lease::NAME
+        ));
+    }
+    if question.is_run || question.model == "kafka" {
+        return Ok(());
+    }
+    let operations = history.operations();
+    let keyed = operations.iter().find(|operation| operation.key().is_some());
+    for operation in &operations {
+        if let Some(problem) =
+            missing_key(operation, keyed, question).or_else(|| ignored_part(operation, question))
+        {
+            return usage(format!("event {}: {problem}", operation.invoke_index()));
+        }
+    }
+    Ok(())
+}
+
+/// An operation without a key would be checked on an object of its own, which no other operation touches.
+fn missing_key(
+    operation: &Operation<'_>,
+    keyed: Option<&Operation<'_>>,
+    question: &Question,
+) -> Option<String> {
+    let has_key_elsewhere =
+        question.is_map() && !operation.value().is_nil() || question.model == "ordered-kv";
+    let keyed = keyed.filter(|_| operation.key().is_none() && !has_key_elsewhere)?;
+    Some(format!(
+        "this {} has no key, but the {} at event {} has one. Record the key of every operation, or add --ignore-field key",
+        operation.f(),
+        keyed.f(),
+        keyed.invoke_index()
+    ))
+}
+
+fn ignored_part(operation: &Operation<'_>, question: &Question) -> Option<String> {
+    let (f, argument, model) = (operation.f(), operation.value(), &question.model);
+    let Completion::Ok { value: result, .. } = operation.completion() else { return None };
+    let is_key = question.is_map() && operation.key().is_none_or(|key| key == argument);
+    if is_read(f) && !argument.is_nil() && argument != result && !is_key && model != "bank" {
+        return Some(format!(
+            "this {f} has an argument, which the model {model} would ignore. If it is the key, use --model kv. If it does not matter, add --ignore-field {f}:value"
+        ));
+    }
+    let is_acknowledgement = f == "add" && *result == Value::Bool(true);
+    let is_ignored = matches!(f, "add" | "remove")
+        && matches!(result, Value::Bool(_))
+        && result != argument
+        && !is_acknowledgement;
+    (is_ignored && !matches!(model.as_str(), "set" | "bag"))
+        .then(|| format!("{f} returned {result}, which the model {model} would ignore. If it does not matter, add --ignore-field {f}:result"))
+}

@@ -1,0 +1,142 @@
+//! Checks a history against a [`CheckSpec`]. This is the only place that chooses checkers, for runs and for files alike.
+//!
+//! A guess never decides a verdict. Where the specification and the file leave something open, the history is checked under each
+//! plausible *reading*, and the verdict is unknown if they disagree.
+//!
+//! - `question` resolves the model, the level and the initial value, and refuses options that would do nothing.
+//! - `input` refuses operations with parts that the model would ignore.
+//! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a reading to a history.
+//! - `scope` lists what a verdict assumes and what it leaves unchecked.
+
+mod input;
+mod question;
+mod readings;
+mod rewrite;
+mod scope;
+
+use std::time::Duration;
+
+use labrys_history::{Event, History};
+
+use crate::check::{CheckConfig, CheckError, Context};
+pub use crate::check_spec::{Availability, CheckSpec, Compare, NilRead, RunSpec};
+use crate::invariants::{Available, FaultCoverage};
+use crate::statistics::Statistics;
+use crate::transactions::Isolation;
+use crate::verdict::{CheckVerdict, Validity, Verdict};
+use question::Question;
+pub use question::{consistency_names, model_names};
+
+/// The model is detected from this many transactions, unless later ones do not fit it. Examining all of them would take a third
+/// of the time of the check.
+const SAMPLED_TRANSACTIONS: usize = 10_000;
+
+/// Returns a specification with the model that the operations imply. Everything else is left open.
+///
+/// # Errors
+/// Fails if no model fits, or several do.
+pub fn detect(history: &History) -> Result<CheckSpec, CheckError> {
+    let question = Question::of(history, &CheckSpec::default(), usize::MAX)?;
+    Ok(CheckSpec { model: Some(question.model), ..CheckSpec::default() })
+}
+
+/// Checks `history`, which must have been read with `spec.read`.
+///
+/// # Errors
+/// Fails if the operations do not fit the model, or a part of the specification or of an operation would be ignored.
+pub fn check(history: &History, spec: &CheckSpec, context: &Context<'_>) -> Result<Verdict, CheckError> {
+    match check_sampled(history, spec, context, SAMPLED_TRANSACTIONS) {
+        Err(_) if history.events().len() > SAMPLED_TRANSACTIONS => {
+            check_sampled(history, spec, context, usize::MAX)
+        }
+        verdict => verdict,
+    }
+}
+
+fn check_sampled(
+    history: &History,
+    spec: &CheckSpec,
+    context: &Context<'_>,
+    sampled: usize,
+) -> Result<Verdict, CheckError> {
+    let question = Question::of(history, spec, sampled)?;
+    input::validate(history, spec, &question)?;
+    let spec = CheckSpec { model: Some(question.model.clone()), ..spec.clone() };
+    let mut verdict = match has_operations(history) || spec.allow_vacuous {
+        true => readings::check(history, &spec, &question, context)?,
+        false => Verdict { spec: spec.clone(), ..Verdict::of(Vec::new()) },
+    };
+    let others = CheckConfig { context: *context, ..other_checkers(history, &spec) };
+    verdict.checks.extend(crate::check(history, &others)?.checks);
+    verdict.validity = verdict.checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
+    if let Some(reason) = scope::gap(history, &question).filter(|_| verdict.validity == Validity::Valid) {
+        verdict.checks.insert(0, CheckVerdict::new("complete-input", Validity::Unknown, reason, Vec::new()));
+        verdict.validity = Validity::Unknown;
+    }
+    verdict.assumptions = scope::assumptions(history, &question, &verdict);
+    verdict.not_checked = scope::not_checked(history, &question, &verdict);
+    verdict.set_files("FILE");
+    Ok(verdict)
+}
+
+/// Returns the names of the checkers that judge the operations of a run.
+///
+/// # Errors
+/// Fails if there is no such model or level.
+pub fn checker_names(spec: &CheckSpec) -> Result<Vec<String>, CheckError> {
+    let history = History::default();
+    let question = Question { is_run: true, ..Question::of(&history, spec, 0)? };
+    let config = question.checkers(&question.initial(&history, spec.initial.as_deref())?)?;
+    Ok(config.checkers.iter().map(|checker| checker.name().to_owned()).collect())
+}
+
+/// Returns the isolation checker for a history of transactions, e.g. to find a small counterexample.
+///
+/// # Errors
+/// See [`check`].
+pub fn isolation(history: &History, spec: &CheckSpec) -> Result<Isolation, CheckError> {
+    let question = Question::of(history, spec, usize::MAX)?;
+    Ok(question.isolation(&question.initial(history, spec.initial.as_deref())?))
+}
+
+/// Returns whether the harness or the simulator recorded `history`. Such a history leaves nothing open.
+fn is_run(history: &History, spec: &CheckSpec) -> bool {
+    spec.run.is_some() || history.events().iter().any(Event::marks_run)
+}
+
+fn has_operations(history: &History) -> bool {
+    history.events().iter().any(|event| event.process.is_client())
+}
+
+/// Returns the checkers that do not depend on the model.
+fn other_checkers<'a>(history: &History, spec: &CheckSpec) -> CheckConfig<'a> {
+    let config =
+        if spec.allow_vacuous { CheckConfig::default() } else { CheckConfig::default().with(Statistics) };
+    let Some(run) = &spec.run else {
+        return config.with_checkers_of_harness(history).with_availability(spec.availability.into());
+    };
+    let config = config.with_harness_checkers(history, run.has_faults).that_can_tell(history);
+    let config = if run.is_black_box { config.of_black_boxes() } else { config }
+        .with_availability(spec.availability.into());
+    let coverage =
+        FaultCoverage { planned: run.planned_faults.clone(), required: run.required_faults.clone() };
+    if run.has_faults { config.with(coverage) } else { config }
+}
+
+/// A limit of zero, or one that every history meets, is no limit.
+impl From<Availability> for Available {
+    fn from(limits: Availability) -> Available {
+        let duration =
+            |limit_ms: Option<u64>| limit_ms.filter(|limit_ms| *limit_ms > 0).map(Duration::from_millis);
+        Available {
+            longest: duration(limits.max_outage_ms),
+            most_percent: limits.max_outage_percent.filter(|percent| *percent < 100).map(f64::from),
+            recovery: duration(limits.max_recovery_ms),
+            least_success_percent: limits.min_success_percent.filter(|percent| *percent > 0).map(f64::from),
+        }
+    }
+}
+
+fn usage<T>(message: impl Into<String>) -> Result<T, CheckError> {
+    Err(CheckError::Usage(message.into()))
+}

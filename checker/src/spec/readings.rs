@@ -1,0 +1,197 @@
+//! Checks a history under every plausible reading of what its specification leaves open.
+//!
+//! | open | readings | plausible if |
+//! | --- | --- | --- |
+//! | the order of events | by line, by time | the two contradict each other |
+//! | comparison | exact, loose | a key or a value is spelled in two ways |
+//! | the initial state | empty, inferred | a result shows something that no operation had written by then |
+//! | a read of nil | absent, any | the file is in Jepsen's format, and the initial state is not empty |
+//!
+//! Another order, or merging two keys, can create a violation, so those readings are always checked. The others can only remove
+//! violations. They are tried one after the other, and only while the history is invalid, so a valid history is checked once.
+
+use std::borrow::Cow;
+
+use labrys_history::{Format, History, OrderBy, Value};
+
+use super::question::{Property, Question};
+use super::{CheckSpec, Compare, NilRead, rewrite};
+use crate::check::{CheckConfig, CheckError, Context};
+use crate::linearizable::{FromInitial, Initial};
+use crate::transactions::Anomaly;
+use crate::verdict::{CheckVerdict, Evidence, Reading, Validity, Verdict};
+
+/// Checks one history under the readings of one order and one spelling of keys.
+struct Readings<'a> {
+    history: &'a History,
+    question: &'a Question,
+    context: &'a Context<'a>,
+    /// The verdicts so far, from the strictest reading to the most lenient. Each has its specification.
+    verdicts: Vec<Verdict>,
+}
+
+/// Returns the verdict of the model's checkers.
+pub(super) fn check(
+    history: &History,
+    spec: &CheckSpec,
+    question: &Question,
+    context: &Context<'_>,
+) -> Result<Verdict, CheckError> {
+    let by_time = history.ordered_by_time();
+    let orders = match &by_time {
+        // The recorded order comes last, because evidence must use its indices.
+        Some(by_time) => vec![(by_time, Some(OrderBy::Time)), (history, Some(OrderBy::Record))],
+        None => vec![(history, spec.read.order_by)],
+    };
+    let has_similar_keys =
+        spec.compare.is_none() && !question.is_run && rewrite::has_similar_keys(history, question);
+    let comparisons =
+        if has_similar_keys { vec![Some(Compare::Loose), Some(Compare::Exact)] } else { vec![spec.compare] };
+    let mut verdicts = Vec::new();
+    for (history, order_by) in orders {
+        for &compare in &comparisons {
+            let mut spec = CheckSpec { compare, ..spec.clone() };
+            spec.read.order_by = order_by;
+            let mut readings = Readings { history, question, context, verdicts: Vec::new() };
+            readings.check_all(spec)?;
+            verdicts.append(&mut readings.verdicts);
+        }
+    }
+    Ok(combine(verdicts, spec))
+}
+
+impl Readings<'_> {
+    fn check_all(&mut self, mut spec: CheckSpec) -> Result<(), CheckError> {
+        let (history, source) = (self.history, self.history.source());
+        let is_initial_open = spec.initial.is_none() && source.initial.is_none() && !self.question.is_run;
+        if spec.initial.is_none() && source.initial.is_none() {
+            spec.initial = Some(Value::Nil.to_string());
+        }
+        let mut initial = self.question.initial(history, spec.initial.as_deref())?;
+        let first = self.check(&spec, &initial);
+        let may_be_loose = |spec: &CheckSpec| {
+            spec.compare.is_none() && !self.question.is_run && rewrite::has_similar_values(history)
+        };
+        self.verdicts.push(match first {
+            Err(CheckError::Model(error)) if may_be_loose(&spec) => {
+                return super::usage(format!(
+                    "{error}. If \"1\" means 1 and \"\" means nil, add --compare loose"
+                ));
+            }
+            verdict => verdict?,
+        });
+        if self.is_invalid() && may_be_loose(&spec) {
+            let loose = CheckSpec { compare: Some(Compare::Loose), ..spec.clone() };
+            if self.relax(&loose, &initial, |spec| spec.compare = Some(Compare::Exact)) {
+                spec = loose;
+            }
+        }
+        if self.is_invalid() && is_initial_open && self.is_initial_in_doubt(&spec)? {
+            (spec.initial, initial) = (Some(CheckSpec::UNKNOWN.to_owned()), Initial::Inferred);
+            self.relax(&spec, &initial, |_| {});
+        }
+        let may_lack_results =
+            source.format.is_some_and(Format::is_jepsen) && !self.question.is_run && !is_empty(&initial);
+        if self.is_invalid() && spec.nil_read.is_none() && may_lack_results && rewrite::has_nil_reads(history)
+        {
+            spec.nil_read = Some(NilRead::Any);
+            self.relax(&spec, &initial, |spec| spec.nil_read = Some(NilRead::Absent));
+        }
+        Ok(())
+    }
+
+    /// Adds a more lenient reading, unless the model cannot interpret it, and calls `pin` on the specifications of the stricter ones.
+    /// Returns whether it was added.
+    fn relax(&mut self, spec: &CheckSpec, initial: &Initial, pin: fn(&mut CheckSpec)) -> bool {
+        let Ok(verdict) = self.check(spec, initial) else { return false };
+        self.verdicts.iter_mut().for_each(|verdict| pin(&mut verdict.spec));
+        self.verdicts.push(verdict);
+        true
+    }
+
+    fn is_invalid(&self) -> bool {
+        self.verdicts.last().is_some_and(|verdict| verdict.validity == Validity::Invalid)
+    }
+
+    fn history_under(&self, spec: &CheckSpec) -> Cow<'_, History> {
+        let mut history = Cow::Borrowed(self.history);
+        if spec.nil_read == Some(NilRead::Any) {
+            history = Cow::Owned(rewrite::without_nil_reads(&history));
+        }
+        if spec.compare == Some(Compare::Loose) {
+            history = Cow::Owned(rewrite::loosened(&history));
+        }
+        history
+    }
+
+    fn check(&self, spec: &CheckSpec, initial: &Initial) -> Result<Verdict, CheckError> {
+        let history = self.history_under(spec);
+        // The keys of an initial map must match those of the rewritten history.
+        let initial = match initial {
+            Initial::ByKey(_) | Initial::Value(Value::Map(_)) => {
+                &self.question.initial(&history, spec.initial.as_deref())?
+            }
+            initial => initial,
+        };
+        let config = CheckConfig { context: *self.context, ..self.question.checkers(initial)? };
+        Ok(Verdict { spec: spec.clone(), ..crate::check(&history, &config)? })
+    }
+
+    /// Returns whether a state other than the empty one may explain the violation in the last verdict.
+    fn is_initial_in_doubt(&self, spec: &CheckSpec) -> Result<bool, CheckError> {
+        let checks = || self.verdicts.last().into_iter().flat_map(|verdict| &verdict.checks);
+        let garbage = Anomaly::GarbageRead.to_string();
+        Ok(self.question.can_infer_initial()
+            && match self.question.property {
+                Property::Isolation(..) => checks().any(|check| {
+                    check.statistics.get("anomalies").is_some_and(|found| found.get(&garbage).is_some())
+                }),
+                Property::Sessions(_) => checks().flat_map(CheckVerdict::all_evidence).any(
+                    |evidence| matches!(evidence, Evidence::Broken { events, .. } if !events.is_empty()),
+                ),
+                Property::Workload => checks().any(|check| check.statistics.contains_key("unexpected")),
+                Property::Linearizable => {
+                    let checker =
+                        FromInitial { model: self.question.model.clone(), initial: Initial::Inferred };
+                    checker.infers_other_state(&self.history_under(spec), self.context)?
+                }
+            })
+    }
+}
+
+fn is_empty(initial: &Initial) -> bool {
+    let is_empty = |value: &Value| match value {
+        Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => elements.is_empty(),
+        Value::Map(entries) => entries.is_empty(),
+        _ => value.is_nil(),
+    };
+    matches!(initial, Initial::Value(value) if is_empty(value))
+}
+
+/// Returns the last verdict if all agree: its evidence is a violation under every reading before it. Otherwise the verdict is unknown.
+fn combine(mut verdicts: Vec<Verdict>, spec: &CheckSpec) -> Verdict {
+    let readings: Vec<Reading> = verdicts.iter().map(reading).collect();
+    let last = verdicts.pop().unwrap_or_else(|| Verdict::of(Vec::new()));
+    if readings.iter().all(|reading| reading.validity == last.validity) {
+        return last;
+    }
+    let differ = |is_same: fn(&CheckSpec, &CheckSpec) -> bool| {
+        readings.iter().any(|reading| !is_same(&reading.spec, &last.spec))
+    };
+    let open = [
+        (differ(|a, b| a.read.order_by == b.read.order_by), "the order of events (--order-by)"),
+        (differ(|a, b| a.compare == b.compare), "whether \"1\" equals 1 and \"\" equals nil (--compare)"),
+        (differ(|a, b| a.initial == b.initial), "the initial value (--initial)"),
+        (differ(|a, b| a.nil_read == b.nil_read), "what a read of nil means (--nil-read)"),
+    ];
+    let open: Vec<&str> = open.into_iter().filter(|(differs, _)| *differs).map(|(_, what)| what).collect();
+    let reason = format!("the verdict depends on what the file leaves open: {}", open.join(", and "));
+    let undecided = CheckVerdict::new(Reading::CHECKER, Validity::Unknown, reason, Vec::new());
+    Verdict { spec: spec.clone(), readings, ..Verdict::of(vec![undecided]) }
+}
+
+fn reading(verdict: &Verdict) -> Reading {
+    let worst = verdict.checks.iter().find(|check| check.validity == verdict.validity);
+    let reason = worst.map(|check| check.reason.clone()).unwrap_or_default();
+    Reading { spec: verdict.spec.clone(), validity: verdict.validity, reason, command: String::new() }
+}

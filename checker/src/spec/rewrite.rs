@@ -1,0 +1,140 @@
+//! Applies a reading to a history. Events keep their indices, so evidence refers to the original history too. O(size of the history).
+
+use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read};
+use rustc_hash::FxHashSet;
+
+use super::question::{Question, keys_in_argument};
+
+fn client_events(history: &History) -> impl Iterator<Item = &Event> {
+    history.events().iter().filter(|event| event.process.is_client())
+}
+
+fn rewritten(history: &History, rewrite: impl Fn(&mut Event)) -> History {
+    let mut events = history.events().to_vec();
+    events.iter_mut().filter(|event| event.process.is_client()).for_each(rewrite);
+    history.with_events(events)
+}
+
+fn is_nil_read(step: &Step<'_>) -> bool {
+    step.f == "r" && step.value.is_nil()
+}
+
+/// Returns whether `event` completes a read with nil, and does not say explicitly that the key is absent.
+fn reads_nil(event: &Event) -> bool {
+    let is_nil = || {
+        event.value.is_nil()
+            || event.key.is_none() && matches!(event.value.as_sequence(), Some([_, Value::Nil]))
+    };
+    event.kind == EventKind::Ok && is_read(&event.f) && is_nil() && event.field(FOUND).is_none()
+}
+
+fn is_committed_transaction(event: &Event) -> bool {
+    event.kind == EventKind::Ok && &*event.f == "txn"
+}
+
+pub(super) fn has_nil_reads(history: &History) -> bool {
+    client_events(history).any(|event| {
+        reads_nil(event)
+            || is_committed_transaction(event) && Step::all_in(&event.value).any(|step| is_nil_read(&step))
+    })
+}
+
+/// Returns the history in which reads of nil have no result.
+pub(super) fn without_nil_reads(history: &History) -> History {
+    rewritten(history, |event| {
+        if reads_nil(event) {
+            event.kind = EventKind::Info;
+        } else if is_committed_transaction(event) {
+            let steps = event.value.as_sequence().unwrap_or_default().iter();
+            event.value = Value::Vector(
+                steps
+                    .filter(|step| !Step::parse(step).is_some_and(|step| is_nil_read(&step)))
+                    .cloned()
+                    .collect(),
+            );
+        }
+    })
+}
+
+/// Returns the canonical form of a scalar under loose comparison, if it has another one.
+fn canonical(value: &Value) -> Option<Value> {
+    let text = value.as_text()?;
+    let number = Value::integer(text).filter(|number| number.to_string() == text);
+    match value {
+        _ if text.is_empty() => Some(Value::Nil),
+        Value::String(_) => number,
+        _ => number.or_else(|| Some(Value::from(text))),
+    }
+}
+
+/// Returns whether two of `values` differ, but are equal under loose comparison.
+fn have_collision<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> bool {
+    let others: FxHashSet<Value> = values.clone().filter_map(canonical).collect();
+    !others.is_empty() && values.clone().any(|value| others.contains(value))
+}
+
+/// Returns whether the history spells one key in two ways, such as `1` and `"1"`.
+pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
+    if have_collision(history.events().iter().filter_map(|event| event.key.as_ref())) {
+        return true;
+    }
+    let keys: FxHashSet<&Value> = match question.is_map() {
+        true => history.operations().iter().flat_map(keys_in_argument).collect(),
+        false => return false,
+    };
+    have_collision(keys.iter().copied().filter(|key| !key.is_nil()))
+}
+
+/// Returns whether the history spells one value in two ways.
+pub(super) fn has_similar_values(history: &History) -> bool {
+    fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
+        match value {
+            Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => {
+                elements.iter().for_each(|element| collect(element, scalars))
+            }
+            _ => drop(scalars.insert(value)),
+        }
+    }
+    let mut scalars = FxHashSet::from_iter([&Value::Nil]);
+    client_events(history).for_each(|event| collect(&event.value, &mut scalars));
+    // An empty string that is written is a value, not a way to spell nil.
+    let empty = Value::from("");
+    if client_events(history)
+        .any(|event| event.kind == EventKind::Invoke && !is_read(&event.f) && event.value == empty)
+    {
+        scalars.retain(|value| **value != empty);
+    }
+    have_collision(scalars.iter().copied()) || appends_numbers_to_text(history)
+}
+
+fn appends_numbers_to_text(history: &History) -> bool {
+    client_events(history).any(|event| &*event.f == "append" && matches!(event.value, Value::Int(_)))
+        && client_events(history).any(|event| {
+            is_read(&event.f) && event.kind == EventKind::Ok && matches!(event.value, Value::String(_))
+        })
+}
+
+/// Returns the history with all keys and values in their canonical form.
+pub(super) fn loosened(history: &History) -> History {
+    fn loosen(value: &Value) -> Value {
+        match value {
+            Value::Vector(elements) | Value::List(elements) => {
+                Value::Vector(elements.iter().map(loosen).collect())
+            }
+            Value::Set(elements) => Value::Set(elements.iter().map(loosen).collect()),
+            _ => canonical(value).unwrap_or_else(|| value.clone()),
+        }
+    }
+    // What is appended to a text must stay text, even if it consists of digits.
+    let is_text = appends_numbers_to_text(history)
+        || client_events(history).any(|event| &*event.f == "append" && event.value.as_text().is_some())
+            && !client_events(history).any(|event| event.value.as_sequence().is_some());
+    rewritten(history, |event| {
+        event.key = event.key.as_ref().map(loosen);
+        event.value = match &event.value {
+            Value::Int(number) if is_text => number.to_string().into(),
+            Value::String(text) if is_text && !text.is_empty() => event.value.clone(),
+            value => loosen(value),
+        };
+    })
+}

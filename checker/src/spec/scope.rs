@@ -1,0 +1,202 @@
+//! What a verdict assumes, and what it leaves unchecked, as sentences for people. O(n).
+
+use std::collections::BTreeSet;
+
+use labrys_history::{Completion, History, Process, code, is_read};
+
+use super::question::{Property, Question};
+use super::{CheckSpec, Compare, NilRead};
+use crate::Checker as _;
+use crate::invariants::{NODE_INVARIANTS, ONE_LEADER_PER_TERM, REPLICAS_AGREE};
+use crate::linearizable::{INITIAL, NEVER_OBSERVED};
+use crate::models::FencedRegister;
+use crate::transactions::Isolation;
+use crate::transactions::consistency::Level;
+use crate::verdict::{Validity, Verdict};
+
+/// Maximum number of keys or errors that a sentence lists.
+const LISTED: usize = 3;
+
+/// Workload checkers that need no real-time order.
+const WITHOUT_REAL_TIME: [&str; 5] = ["bank", "long-fork", "total-queue", "unique-ids", "write-skew"];
+
+/// Returns why the history cannot be called valid even if no violation is found.
+pub(super) fn gap(history: &History, question: &Question) -> Option<String> {
+    let needs_real_time = match question.property {
+        Property::Linearizable => true,
+        Property::Isolation(_, level, _) => {
+            Level::named("strong-read-uncommitted").is_some_and(|weakest| level.included().contains(weakest))
+        }
+        Property::Sessions(_) => false,
+        Property::Workload => !WITHOUT_REAL_TIME.contains(&&*question.model),
+    };
+    let level = if question.are_transactions { "strong-session-serializable" } else { "sequential" };
+    let source = history.source();
+    source.omissions.first().cloned().or_else(|| {
+        (source.lacks_real_time && needs_real_time).then(|| {
+            format!("no violation was found, but the file has no real-time order. Check a level that needs none, e.g. --consistency {level}")
+        })
+    })
+}
+
+pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verdict) -> Vec<String> {
+    let spec = &verdict.spec;
+    let mut assumptions = Vec::new();
+    let detected = if question.is_detected { ", as the operations suggest (--model)" } else { "" };
+    let level = match question.property {
+        Property::Linearizable => ", linearizable".to_owned(),
+        Property::Isolation(_, level, _) => format!(", {level}"),
+        Property::Sessions(guarantee) => format!(", {guarantee}"),
+        Property::Workload => String::new(),
+    };
+    assumptions.push(format!("the model is {}{level}{detected}", question.model));
+    assumptions.extend(initial_state(history, question, verdict));
+    assumptions
+        .extend(spec.assume.as_ref().map(|property| format!("single keys satisfy {property} (--assume)")));
+    if spec.nil_read == Some(NilRead::Any) {
+        assumptions.push("a read of nil has no result, and matches any state (--nil-read)".to_owned());
+    }
+    if spec.compare == Some(Compare::Loose) {
+        assumptions.push("\"1\" equals 1, and \"\" equals nil (--compare)".to_owned());
+    }
+    let read = &spec.read;
+    let outcomes = read.outcomes.iter().map(|(text, outcome)| format!("{text} means {}", outcome.name()));
+    let names = read.fields.iter().chain(&read.functions).map(|(from, to)| format!("{from} means {to}"));
+    let mappings: Vec<String> = names.chain(outcomes).collect();
+    assumptions.extend((!mappings.is_empty()).then(|| mappings.join(", ")));
+    assumptions.extend(history.source().assumptions.iter().cloned());
+    assumptions
+}
+
+fn initial_state(history: &History, question: &Question, verdict: &Verdict) -> Option<String> {
+    let is_bank = matches!(&*question.model, "accounts" | "bank");
+    Some(match verdict.spec.initial.as_deref() {
+        None => format!("the initial value is {}, as the file says", history.source().initial.as_ref()?),
+        Some("nil" | CheckSpec::UNKNOWN) if is_bank => {
+            "the first read shows the right total (--initial)".to_owned()
+        }
+        Some("nil") => "the initial state is empty (--initial)".to_owned(),
+        Some(CheckSpec::UNKNOWN) => {
+            let held = inferred(verdict);
+            let examples = if held.is_empty() { String::new() } else { format!(": {}", listed(held)) };
+            format!("the initial state is whatever explains the results{examples} (--initial)")
+        }
+        Some(value) => format!("the initial value is {value}"),
+    })
+}
+
+/// Describes the initial values that the checkers inferred.
+fn inferred(verdict: &Verdict) -> Vec<String> {
+    let partitions = verdict.checks.iter().flat_map(|check| &check.partitions).filter_map(|partition| {
+        let value = partition.statistics.get(INITIAL)?.as_str()?;
+        let key = if partition.key.is_null() { "it".to_owned() } else { format!("key {}", partition.key) };
+        Some(format!("{key} held {}", if value == NEVER_OBSERVED { "an unknown value" } else { value }))
+    });
+    let transactions =
+        verdict.checks.iter().filter_map(|check| check.statistics.get(Isolation::HELD_BEFORE)?.as_str());
+    partitions.chain(transactions.map(str::to_owned)).collect()
+}
+
+fn listed(items: impl IntoIterator<Item = String>) -> String {
+    let items: Vec<String> = items.into_iter().collect();
+    match items.split_at_checked(LISTED) {
+        Some((first, more @ [_, ..])) => format!("{}, and {} more", first.join(", "), more.len()),
+        _ => items.join(", "),
+    }
+}
+
+pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verdict) -> Vec<String> {
+    let (spec, model) = (&verdict.spec, question.model.as_str());
+    let mut gaps = history.source().omissions.clone();
+    let ignored = spec
+        .read
+        .ignore_fields
+        .iter()
+        .map(|name| if name == "*" { "all that are not standard" } else { name });
+    gaps.extend(
+        (!spec.read.ignore_fields.is_empty())
+            .then(|| format!("the ignored fields: {}", ignored.collect::<Vec<_>>().join(", "))),
+    );
+    gaps.extend(
+        spec.allow_vacuous
+            .then(|| "whether each function succeeded at least once (--allow-vacuous)".to_owned()),
+    );
+    let count = |name: &str| {
+        verdict
+            .checks
+            .iter()
+            .filter_map(|check| check.statistics.get(name)?.as_u64())
+            .max()
+            .filter(|count| *count > 0)
+    };
+    gaps.extend(
+        count("partitions-not-checked")
+            .map(|keys| format!("{keys} more keys, after the first violation (--all)")),
+    );
+    gaps.extend(
+        count("never-read")
+            .map(|elements| format!("{elements} elements, which no later read could have returned")),
+    );
+    gaps.extend(count("stale").map(|elements| {
+        format!(
+            "how soon elements appear: {elements} were missing from reads at first (--model set forbids that)"
+        )
+    }));
+    gaps.extend(count("dequeues-of-unknown-outcome").map(|dequeues| {
+        format!("up to {dequeues} missing values, which dequeues of unknown outcome may have removed")
+    }));
+    if model == "bank" {
+        gaps.push("the effect of each transfer on later reads (--model accounts)".to_owned());
+    }
+    if model == FencedRegister::NAME && !question.is_run {
+        gaps.push(
+            "whether locks last as long as promised, because the unit of the times is not known".to_owned(),
+        );
+    }
+    if question.is_run {
+        gaps.extend(hidden_node_state(history, verdict));
+    } else if verdict.validity == Validity::Valid {
+        gaps.extend(unobserved(history, question));
+    }
+    gaps
+}
+
+fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
+    let of_nodes = [ONE_LEADER_PER_TERM, REPLICAS_AGREE, NODE_INVARIANTS];
+    let missing = of_nodes
+        .iter()
+        .map(|checker| checker.name())
+        .filter(|name| !verdict.checks.iter().any(|check| check.checker == *name));
+    let missing: Vec<&str> = missing.collect();
+    let is_black_box = verdict.spec.run.as_ref().is_some_and(|run| run.is_black_box);
+    let why = if is_black_box {
+        "the nodes are checked as black boxes"
+    } else {
+        "the nodes did not report that state"
+    };
+    (!missing.is_empty() && history.named(Process::OBSERVER).next().is_some())
+        .then(|| format!("{}, because {why}", missing.join(", ")))
+}
+
+/// Describes what the reads of another program's history leave unobserved.
+fn unobserved(history: &History, question: &Question) -> Option<String> {
+    let operations = history.operations();
+    let is_register =
+        matches!(&*question.model, "register" | "cas-register" | "kv" | "counter" | "set" | "list");
+    if is_register
+        && operations
+            .iter()
+            .all(|operation| matches!(operation.f(), "write" | "w" | "put" | "append" | "add" | "increment"))
+    {
+        return Some("whether any write was kept, because nothing was read".to_owned());
+    }
+    let errors =
+        operations.iter().filter(|operation| is_read(operation.f())).filter_map(|operation| match operation
+            .completion()
+        {
+            Completion::Fail { error: Some(error), .. } => Some(code(error)),
+            _ => None,
+        });
+    let errors: BTreeSet<String> = errors.collect();
+    (!errors.is_empty()).then(|| format!("reads that failed with {}. If an error means that the key is absent, add --outcome ERROR=not-found", listed(errors)))
+}

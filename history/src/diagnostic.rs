@@ -1,0 +1,42 @@
+//! [`Diagnostic`]: a message about a position in a text.
+
+/// An error or a warning, before its offset is converted to a line and a column.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Diagnostic {
+    /// Bytes from the start of the text.
+    pub(crate) offset: usize,
+    /// For an error: what was expected, what was found, and how to fix it.
+    pub(crate) message: String,
+}
+
+impl Diagnostic {
+    pub(crate) fn new(offset: usize, message: impl Into<String>) -> Diagnostic {
+        Diagnostic { offset, message: message.into() }
+    }
+}
+
+/// Returns the beginning of untrusted text, with control characters escaped.
+pub(crate) fn visible(text: impl std::fmt::Display) -> String {
+    const LONGEST: usize = 40;
+    let (text, mut shown) = (text.to_string(), String::new());
+    for c in text.chars().take(LONGEST) {
+        if c.is_control() {
+            shown.extend(c.escape_debug());
+        } else {
+            shown.push(c);
+        }
+    }
+    if text.chars().nth(LONGEST).is_some() {
+        shown.push('…');
+    }
+    shown
+}
+
+/// Returns the error for finding something other than `expected` at `offset` of `text`.
+pub(crate) fn unexpected(text: &str, offset: usize, expected: &str) -> Diagnostic {
+    let message = match text[offset..].chars().next() {
+        Some(found) => format!("expected {expected}, found `{}`", visible(found)),
+        None => format!("expected {expected}, found the end of the file"),
+    };
+    Diagnostic { offset, message }
+}

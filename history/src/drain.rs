@@ -1,0 +1,140 @@
+//! Expands Jepsen's `drain`, which empties a queue and returns all its values, into dequeues.
+//!
+//! Each value becomes a `dequeue` by a new process that spans the drain, so the order within a drain is not checked. One more `dequeue`
+//! finds the queue empty, unless some drain has an unknown outcome. A failed drain is dropped. One with an unknown outcome becomes a
+//! crashed dequeue for each value that it may have taken.
+
+use rustc_hash::FxHashMap;
+
+use crate::diagnostic::Diagnostic;
+use crate::order::RawEvents;
+use crate::{Details, Event, EventKind, Process, Value};
+
+const DRAIN: &str = "drain";
+
+/// Expands the drains among events that are in order. Returns whether there were any.
+pub(crate) fn expand_drains(raw: &mut RawEvents) -> Result<bool, Diagnostic> {
+    if !raw.events.iter().any(is_drain) {
+        return Ok(false);
+    }
+    let is_malformed =
+        |event: &Event| is_drain(event) && event.kind == EventKind::Ok && drained(&event.value).is_none();
+    if let Some(position) = raw.events.iter().position(is_malformed) {
+        return Err(raw.error_at(position, "expected the drained values as the result of `drain`"));
+    }
+    let mut drains = Drains::of(&raw.events);
+    let RawEvents { events, offsets } = std::mem::take(raw);
+    for (position, (event, offset)) in events.into_iter().zip(offsets).enumerate() {
+        match drains.parts.remove(&position) {
+            Some(parts) => parts.into_iter().for_each(|part| raw.push(part, offset)),
+            None => raw.push(event, offset),
+        }
+    }
+    raw.renumber();
+    Ok(true)
+}
+
+fn is_drain(event: &Event) -> bool {
+    &*event.f == DRAIN && event.process.is_client()
+}
+
+/// The values that a drain returned, if its result lists them.
+fn drained(result: &Value) -> Option<&[Value]> {
+    match result {
+        Value::Nil => Some(&[]),
+        Value::Set(values) => Some(values),
+        _ => result.as_sequence(),
+    }
+}
+
+/// The expansion of all drains.
+#[derive(Default)]
+struct Drains {
+    /// The replacement of each event, by position.
+    parts: FxHashMap<usize, Vec<Event>>,
+    next_process: u64,
+}
+
+impl Drains {
+    fn of(events: &[Event]) -> Drains {
+        let greatest = events.iter().filter_map(|event| event.process.number()).max();
+        let mut drains =
+            Drains { next_process: greatest.map_or(0, |most| most.saturating_add(1)), ..Drains::default() };
+        // The first crashed drain can account for all of them, because its dequeues may take effect at any later time.
+        let mut crashed_take = values_left(events);
+        let all = operations(events, is_drain);
+        let has_crashed = |(_, completed): &(usize, Option<usize>)| {
+            completed.is_none_or(|completed| events[completed].kind == EventKind::Info)
+        };
+        // The number above is too small with several keys or initial values, and an empty queue would then be a violation.
+        let empty: &[Value] = if all.iter().any(has_crashed) { &[] } else { &[Value::Nil] };
+        for (invoked, completed) in all {
+            let taken = match completed.map(|completed| &events[completed]) {
+                Some(Event { kind: EventKind::Ok, value, .. }) => {
+                    drained(value).map(|values| [values, empty].concat()).unwrap_or_default()
+                }
+                Some(Event { kind: EventKind::Fail, .. }) => Vec::new(),
+                _ => vec![Value::Nil; std::mem::take(&mut crashed_take)],
+            };
+            drains.replace(events, invoked, completed, taken);
+        }
+        drains
+    }
+
+    /// Replaces one drain with a dequeue of each value.
+    fn replace(&mut self, events: &[Event], invoked: usize, completed: Option<usize>, taken: Vec<Value>) {
+        let (mut invocations, mut completions) = (Vec::new(), Vec::new());
+        for (number, value) in taken.into_iter().enumerate() {
+            let process = match number {
+                0 => events[invoked].process.clone(),
+                _ => Process::Client(self.next_process),
+            };
+            self.next_process = self.next_process.saturating_add(u64::from(number > 0));
+            let part = |position: usize, value: Value| Event {
+                process: process.clone(),
+                f: "dequeue".into(),
+                value,
+                ..events[position].clone()
+            };
+            invocations.push(Event { details: Details::default(), ..part(invoked, Value::Nil) });
+            completions.extend(completed.map(|completed| part(completed, value)));
+        }
+        self.parts.insert(invoked, invocations);
+        if let Some(completed) = completed {
+            self.parts.insert(completed, completions);
+        }
+    }
+}
+
+/// Returns the positions of the invocation and the completion of each selected operation.
+pub(crate) fn operations(events: &[Event], is_selected: fn(&Event) -> bool) -> Vec<(usize, Option<usize>)> {
+    let mut operations: Vec<(usize, Option<usize>)> = Vec::new();
+    let mut open: FxHashMap<&Process, usize> = FxHashMap::default();
+    for (position, event) in events.iter().enumerate().filter(|(_, event)| is_selected(event)) {
+        if event.kind == EventKind::Invoke {
+            open.insert(&event.process, operations.len());
+            operations.push((position, None));
+        } else if let Some(operation) = open.remove(&event.process) {
+            operations[operation].1 = Some(position);
+        }
+    }
+    operations
+}
+
+/// Counts the values that were enqueued and never seen again.
+fn values_left(events: &[Event]) -> usize {
+    let mut left = 0_usize;
+    for event in events.iter().filter(|event| event.process.is_client()) {
+        match (&*event.f, event.kind) {
+            ("enqueue", EventKind::Invoke) => left += 1,
+            ("enqueue", EventKind::Fail) => left = left.saturating_sub(1),
+            _ => {}
+        }
+    }
+    let taken = events.iter().filter(|event| event.kind == EventKind::Ok).map(|event| match &*event.f {
+        "dequeue" => usize::from(!event.value.is_nil()),
+        DRAIN => drained(&event.value).unwrap_or_default().len(),
+        _ => 0,
+    });
+    left.saturating_sub(taken.sum())
+}

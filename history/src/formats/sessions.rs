@@ -1,0 +1,141 @@
+//! The text formats of isolation checkers that order transactions only within sessions: AWDIT's, and that of Plume and PolySI.
+//!
+//! Transactions of different sessions are concurrent. In both formats, 0 is the initial value of a key to which nothing writes 0.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::Row;
+use crate::diagnostic::{Diagnostic, visible};
+use crate::event::MISSING;
+use crate::read::Reader;
+use crate::{Event, EventKind, Process, Step, Value};
+
+pub(super) static AWDIT: Row = Row {
+    name: "awdit",
+    description: "transactions on registers, as in AWDIT's tests: lines such as `w 0 1`",
+    example: "w 0 1",
+    is_in: Some(|text| first_line(text).and_then(awdit_access).is_some()),
+    read: read_awdit,
+};
+
+pub(super) static PLUME: Row = Row {
+    name: "plume",
+    description: "transactions on registers, for Plume and PolySI: lines such as `w(0,1,0,0)`",
+    example: "w(0,1,0,0)",
+    is_in: Some(|text| first_line(text).and_then(plume_access).is_some()),
+    read: read_plume,
+};
+
+/// Plume's transaction ID for aborted writes.
+const ABORTED: i64 = -1;
+
+/// `r` or `w`, key and value.
+type Access = (&'static str, i64, i64);
+
+struct Transaction {
+    offset: usize,
+    session: u64,
+    kind: EventKind,
+    accesses: Vec<Access>,
+}
+
+fn first_line(text: &[u8]) -> Option<&str> {
+    let line = text.trim_ascii_start().split(|byte| *byte == b'\n').next()?;
+    std::str::from_utf8(line).ok().map(str::trim)
+}
+
+/// Returns the trimmed, non-blank lines with their offsets.
+fn lines<'a>(reader: &Reader<'a>) -> Result<impl Iterator<Item = (usize, &'a str)> + use<'a>, Diagnostic> {
+    let text = reader.utf8()?;
+    let lines = text[reader.range.start..].lines().map(str::trim).filter(|line| !line.is_empty());
+    Ok(lines.map(move |line| (line.as_ptr().addr() - text.as_ptr().addr(), line)))
+}
+
+fn access(f: &str, key: &str, value: &str) -> Option<Access> {
+    Some((["r", "w"].into_iter().find(|known| *known == f)?, key.parse().ok()?, value.parse().ok()?))
+}
+
+fn awdit_access(line: &str) -> Option<Access> {
+    let [f, key, value] = line.split_ascii_whitespace().collect::<Vec<_>>()[..] else { return None };
+    access(f, key, value)
+}
+
+/// Parses `w(key,value,session,transaction)`.
+fn plume_access(line: &str) -> Option<(Access, u64, i64)> {
+    let (f, arguments) = line.strip_suffix(')')?.split_once('(')?;
+    let [key, value, session, transaction] = arguments.split(',').map(str::trim).collect::<Vec<_>>()[..]
+    else {
+        return None;
+    };
+    Some((access(f, key, value)?, session.parse().ok()?, transaction.parse().ok()?))
+}
+
+fn unexpected(offset: usize, expected: &str, line: &str) -> Diagnostic {
+    Diagnostic::new(offset, format!("expected {expected}, found `{}`", visible(line)))
+}
+
+fn read_awdit(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+    let (mut transactions, mut session, mut is_open) = (Vec::<Transaction>::new(), 0, false);
+    for (offset, line) in lines(reader)? {
+        let is_rule_of = |c: char| line.len() >= 3 && line.chars().all(|other| other == c);
+        if is_rule_of('-') || is_rule_of('=') {
+            session += u64::from(is_rule_of('='));
+            is_open = false;
+            continue;
+        }
+        let access = awdit_access(line)
+            .ok_or_else(|| unexpected(offset, "`r KEY VALUE`, `w KEY VALUE`, `---` or `===`", line))?;
+        match transactions.last_mut().filter(|_| is_open) {
+            Some(transaction) => transaction.accesses.push(access),
+            None => transactions.push(Transaction {
+                offset,
+                session,
+                kind: EventKind::Ok,
+                accesses: vec![access],
+            }),
+        }
+        is_open = true;
+    }
+    push_all(reader, &transactions);
+    Ok(())
+}
+
+fn read_plume(reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
+    let mut transactions: Vec<Transaction> = Vec::new();
+    let mut positions: FxHashMap<(u64, i64), usize> = FxHashMap::default();
+    for (offset, line) in lines(reader)? {
+        let expected = "`r(KEY,VALUE,SESSION,TRANSACTION)` or `w(KEY,VALUE,SESSION,TRANSACTION)`";
+        let (access, session, id) = plume_access(line).ok_or_else(|| unexpected(offset, expected, line))?;
+        let next = transactions.len();
+        let (position, kind) = match id {
+            ABORTED => (next, EventKind::Fail),
+            _ => (*positions.entry((session, id)).or_insert(next), EventKind::Ok),
+        };
+        if position == next {
+            transactions.push(Transaction { offset, session, kind, accesses: Vec::new() });
+        }
+        transactions[position].accesses.push(access);
+    }
+    push_all(reader, &transactions);
+    Ok(())
+}
+
+/// Adds the completions. The reader derives the invocations from them.
+fn push_all(reader: &mut Reader<'_>, transactions: &[Transaction]) {
+    let accesses = transactions.iter().flat_map(|transaction| &transaction.accesses);
+    let zeroed: FxHashSet<i64> =
+        accesses.filter(|(f, _, value)| *f == "w" && *value == 0).map(|(_, key, _)| *key).collect();
+    let step = |&(f, key, value): &Access| {
+        let value = if value == 0 && !zeroed.contains(&key) { Value::Nil } else { Value::Int(value) };
+        Step { f, key: &Value::Int(key), value: &value }.to_value()
+    };
+    let txn = crate::Text::from("txn");
+    for Transaction { offset, session, kind, accesses } in transactions {
+        let steps = Value::Vector(accesses.iter().map(step).collect());
+        reader.raw.push(
+            Event::new(MISSING, MISSING, Process::Client(*session), *kind, txn.clone(), steps),
+            *offset,
+        );
+    }
+    reader.source.initial = Some(Value::Nil);
+}

@@ -1,0 +1,121 @@
+//! The standard function names, and the shape of transactions.
+
+use crate::options::is_same_name;
+use crate::{ReadOptions, Value};
+
+/// The standard functions, each followed by its other names. Case, `_` and `-` do not matter.
+pub const FUNCTIONS: [&[&str]; 23] = [
+    &["read"],
+    &["write"],
+    &["get"],
+    &["put", "set"],
+    &["append"],
+    &["cas", "compare-and-set", "compare-and-swap"],
+    &["delete", "del"],
+    &["add"],
+    &["remove"],
+    &["contains"],
+    &["increment", "incr"],
+    &["decrement", "decr"],
+    &["enqueue"],
+    &["dequeue"],
+    &["drain"],
+    &["push"],
+    &["pop"],
+    &["insert"],
+    &["remove-min"],
+    &["acquire", "lock"],
+    &["release", "unlock"],
+    &["transfer"],
+    &["txn", "transaction"],
+];
+
+/// Returns the standard name of a function, if it has one.
+pub(crate) fn standard(name: &str) -> Option<&'static str> {
+    FUNCTIONS.iter().find(|names| names.iter().any(|known| is_same_name(known, name))).map(|names| names[0])
+}
+
+/// Returns the name under which models see the file's function `name`.
+pub(crate) fn mapped<'n>(name: &'n str, options: &'n ReadOptions) -> &'n str {
+    options.functions.get(name).map(String::as_str).or_else(|| standard(name)).unwrap_or(name)
+}
+
+/// Returns whether `f` reads a value without changing it.
+#[must_use]
+pub fn is_read(f: &str) -> bool {
+    matches!(f, "read" | "r" | "get")
+}
+
+/// Returns whether `f` has a result but no argument.
+pub(crate) fn only_returns(f: &str) -> bool {
+    is_read(f) || matches!(f, "dequeue" | "drain" | "pop" | "remove-min" | "generate")
+}
+
+/// Returns whether `f` stores its argument.
+pub(crate) fn stores_argument(f: &str) -> bool {
+    matches!(f, "write" | "w" | "put" | "append" | "cas" | "enqueue" | "push" | "insert" | "transfer")
+}
+
+/// Returns whether the built-in models expect no result from `f`, other than an acknowledgement.
+pub(crate) fn is_update(f: &str) -> bool {
+    stores_argument(f) || matches!(f, "add" | "increment" | "decrement" | "delete" | "release")
+}
+
+/// A micro-operation of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step<'v> {
+    /// `r`, `w` or `append`.
+    pub f: &'static str,
+    /// The key.
+    pub key: &'v Value,
+    /// The value read, written or appended.
+    pub value: &'v Value,
+}
+
+impl<'v> Step<'v> {
+    /// Parses `[f key value]` or `[f key]`.
+    #[must_use]
+    pub fn parse(step: &'v Value) -> Option<Step<'v>> {
+        let (f, key, value) = match step.as_sequence()? {
+            [f, key] => (f, key, &Value::Nil),
+            [f, key, value] => (f, key, value),
+            _ => return None,
+        };
+        let f = match f.as_text()? {
+            "r" | "read" => "r",
+            "w" | "write" => "w",
+            "append" => "append",
+            _ => return None,
+        };
+        Some(Step { f, key, value })
+    }
+
+    /// Returns the micro-operations of a transaction; nothing for any other value.
+    pub fn all_in(transaction: &'v Value) -> impl Iterator<Item = Step<'v>> {
+        transaction.as_sequence().unwrap_or_default().iter().filter_map(Step::parse)
+    }
+
+    /// Returns the micro-operation in Elle's notation.
+    #[must_use]
+    pub fn to_value(self) -> Value {
+        Value::vector([Value::keyword(self.f), self.key.clone(), self.value.clone()])
+    }
+}
+
+/// Returns whether `value` is a non-empty list of micro-operations.
+pub(crate) fn is_transaction(value: &Value) -> bool {
+    value
+        .as_sequence()
+        .is_some_and(|steps| !steps.is_empty() && steps.iter().all(|step| Step::parse(step).is_some()))
+}
+
+/// Returns the argument with which an operation that has this result was invoked.
+pub(crate) fn argument_of(f: &str, result: &Value) -> Value {
+    if is_transaction(result) {
+        let invoked = |step: Step<'_>| {
+            if step.f == "r" { Step { value: &Value::Nil, ..step }.to_value() } else { step.to_value() }
+        };
+        return Value::Vector(Step::all_in(result).map(invoked).collect());
+    }
+    if only_returns(f) { Value::Nil } else { result.clone() }
+}

@@ -1,0 +1,302 @@
+//! Brings the events of any format into the form that the models expect, and refuses what the models would ignore.
+//!
+//! | in the file | becomes |
+//! | --- | --- |
+//! | the value `[key value]`, in independent workloads | a key and a value |
+//! | a list of micro-operations, under any function | a `txn` |
+//! | completions without any invocations | operations that are ordered only within each process |
+//! | an argument that only the completion has | the argument of the invocation too |
+//! | a read that failed with `not-found` | a read of nil |
+//! | `false` from `cas`, `acquire`, `release` or `delete` | a failure |
+//! | `true` or `"ok"` from an update | an acknowledgement |
+//!
+//! O(n).
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::diagnostic::{Diagnostic, visible};
+use crate::drain::operations;
+use crate::event::MISSING;
+use crate::functions::{argument_of, is_transaction, is_update, only_returns, standard, stores_argument};
+use crate::options::argument;
+use crate::order::RawEvents;
+use crate::{Details, Event, EventKind, Outcome, Process, ReadOptions, Step, Text, Value, is_read};
+
+/// Extra field, set to false, of a read of nil whose answer explicitly said that the key is absent.
+pub const FOUND: &str = "found";
+
+/// Extra field with the node that served an operation.
+pub(crate) const NODE: &str = "node";
+
+fn clients(events: &mut [Event]) -> impl Iterator<Item = &mut Event> {
+    events.iter_mut().filter(|event| event.process.is_client())
+}
+
+fn is_invocation(event: &Event) -> bool {
+    event.kind == EventKind::Invoke && event.process.is_client()
+}
+
+/// Renames clients that happen to be called `observer` or `nemesis`. The real ones invoke no operations on data.
+pub(crate) fn rename_reserved_clients(events: &mut [Event], options: &ReadOptions) {
+    let of_clients = events.iter().filter(|event| event.process.is_client());
+    let functions: FxHashSet<Text> =
+        match events.iter().any(|event| !event.process.is_client() && event.kind != EventKind::Info) {
+            true => of_clients.map(|event| event.f.clone()).collect(),
+            false => return,
+        };
+    let is_on_data = |event: &Event| {
+        functions.contains(&event.f)
+            || standard(&event.f).is_some()
+            || options.functions.contains_key(&*event.f)
+            || event.process == Process::observer()
+    };
+    let acting = events
+        .iter()
+        .filter(|event| !event.process.is_client() && event.kind != EventKind::Info && is_on_data(event));
+    let acting: FxHashSet<(Process, Text)> =
+        acting.map(|event| (event.process.clone(), event.f.clone())).collect();
+    for event in events.iter_mut().filter(|event| !event.process.is_client()) {
+        if acting.contains(&(event.process.clone(), event.f.clone())) {
+            event.process = Process::Named(format!("client {}", event.process).into());
+        }
+    }
+}
+
+/// Gives each completion an invocation, if the file has none at all, as in Elle's examples. Returns whether it did.
+pub(crate) fn add_invocations(raw: &mut RawEvents) -> bool {
+    let is_result = |event: &Event| event.process.is_client() && event.kind == EventKind::Ok;
+    if raw.events.iter().any(is_invocation) || !raw.events.iter().any(is_result) {
+        return false;
+    }
+    let RawEvents { events, offsets } = std::mem::take(raw);
+    for (completion, offset) in events.into_iter().zip(offsets) {
+        let completion = Event { index: MISSING, time_ns: 0, ..completion };
+        if completion.process.is_client() {
+            let value = argument_of(&completion.f, &completion.value);
+            raw.push(
+                Event { kind: EventKind::Invoke, value, details: Details::default(), ..completion.clone() },
+                offset,
+            );
+        }
+        raw.push(completion, offset);
+    }
+    true
+}
+
+/// Returns whether all arguments are `[key value]`, and at least one is a read `[key nil]` or a keyed transaction.
+pub(crate) fn have_keys_in_values(events: &[Event]) -> bool {
+    let mut is_evident = false;
+    let are_pairs =
+        events.iter().filter(|event| is_invocation(event)).all(|event| match event.value.as_sequence() {
+            _ if event.key.is_some() => false,
+            Some([key, value]) if key.as_sequence().is_none() => {
+                is_evident |=
+                    !key.is_nil() && (value.is_nil() && only_returns(&event.f) || is_transaction(value));
+                true
+            }
+            Some([_, _, _]) => &*event.f == "cas",
+            _ => false,
+        });
+    are_pairs && is_evident
+}
+
+/// Moves the key out of the value `[key value]`, or `[key expected new]` for a `cas`. A completion may lack the key.
+pub(crate) fn split_key(event: &mut Event) -> Result<(), String> {
+    let (key, value) = match event.value.as_sequence() {
+        Some([key, value]) => (key.clone(), value.clone()),
+        Some([key, expected, new]) if &*event.f == "cas" => {
+            (key.clone(), Value::vector([expected.clone(), new.clone()]))
+        }
+        _ if event.kind == EventKind::Invoke => {
+            return Err(format!("expected a value [key value], found {}", visible(&event.value)));
+        }
+        _ => return Ok(()),
+    };
+    (event.key, event.value) = (Some(key), value);
+    Ok(())
+}
+
+/// Renames `get` and `put` to `read` and `write` where they cannot be operations on a map: there are no keys, or this is a counter.
+pub(crate) fn rename_accessors(events: &mut [Event]) {
+    let invocations = || events.iter().filter(|event| is_invocation(event));
+    let names_key = |event: &Event| event.key.is_some() || is_read(&event.f) && !event.value.is_nil();
+    let has_keys =
+        invocations().any(|event| names_key(event) || matches!(&*event.f, "delete" | "grant" | "txn"));
+    let is_counter = invocations()
+        .any(|event| ["add", "increment", "decrement"].contains(&event.f.trim_end_matches("-and-get")));
+    if has_keys && !is_counter || !invocations().any(|event| is_read(&event.f)) {
+        return;
+    }
+    let (read, write) = (Text::from("read"), Text::from("write"));
+    for event in clients(events) {
+        match &*event.f {
+            "get" => event.f = read.clone(),
+            "put" => event.f = write.clone(),
+            _ => {}
+        }
+    }
+}
+
+/// Names transactions `txn`, and gives a completion without a function that of its invocation.
+pub(crate) fn complete_functions(raw: &mut RawEvents) -> Result<(), Diagnostic> {
+    let txn = Text::from("txn");
+    let mut open: FxHashMap<Process, (Text, Text)> = FxHashMap::default();
+    for (event, offset) in
+        raw.events.iter_mut().zip(&raw.offsets).filter(|(event, _)| event.process.is_client())
+    {
+        if event.kind != EventKind::Invoke {
+            if let Some((_, renamed)) =
+                open.remove(&event.process).filter(|(f, _)| event.f.is_empty() || event.f == *f)
+            {
+                event.f = renamed;
+            }
+            continue;
+        }
+        let f = event.f.clone();
+        let is_empty = event.value.as_sequence().is_some_and(<[Value]>::is_empty);
+        if &*f != "txn"
+            && is_transaction(&event.value)
+            && (f.is_empty() || standard(&f).is_none_or(|f| is_read(f) || f == "write" || f == "append"))
+            || f.is_empty() && is_empty
+        {
+            event.f = txn.clone();
+        } else if f.is_empty() {
+            let message = "expected the function of the operation, such as `read` or `write`, in `f`. Map another name with --field NAME=f";
+            return Err(Diagnostic::new(*offset, message));
+        }
+        open.insert(event.process.clone(), (f, event.f.clone()));
+    }
+    Ok(())
+}
+
+/// Applies the user's outcomes to the errors of operations that did not succeed, and recognizes the errors that are observations.
+pub(crate) fn apply_outcomes(events: &mut [Event], options: &ReadOptions) {
+    for event in clients(events).filter(|event| matches!(event.kind, EventKind::Fail | EventKind::Info)) {
+        let Some(error) = event.error() else { continue };
+        let mapped = (!options.outcomes.is_empty())
+            .then(|| options.outcomes.get(&crate::code(error)).copied())
+            .flatten();
+        // An exact code can refine a failure, or the `info` of a read, but does not overrule the file's own outcome.
+        let refined = || {
+            options.outcome(error).filter(|outcome| {
+                outcome.is_observation() && (event.kind == EventKind::Fail || is_read(&event.f))
+            })
+        };
+        let Some(outcome) = mapped.or_else(refined).filter(|outcome| *outcome != Outcome::Invoke) else {
+            continue;
+        };
+        if outcome == Outcome::NotFound && is_read(&event.f) {
+            (event.kind, event.value) = (EventKind::Ok, Value::Nil);
+            event.details = Details::new(None, event.extra().to_vec());
+            event.add_extra(FOUND, Value::Bool(false));
+        } else if outcome.is_observation() && error.as_text() != Some(outcome.name()) {
+            fail(event, outcome);
+        } else {
+            event.kind = outcome.kind();
+        }
+    }
+}
+
+fn fail(completion: &mut Event, outcome: Outcome) {
+    completion.kind = EventKind::Fail;
+    completion.details = Details::new(Some(outcome.name().into()), completion.extra().to_vec());
+}
+
+/// Checks that each completion matches its invocation, and that no result would be ignored. The events must be in order.
+pub(crate) fn match_completions(raw: &mut RawEvents, options: &ReadOptions) -> Result<(), Diagnostic> {
+    for (invoked, completed) in operations(&raw.events, |event| event.process.is_client()) {
+        let Some(completed) = completed else { continue };
+        let (before, after) = raw.events.split_at_mut(completed);
+        let matched = match_completion(&mut before[invoked], &mut after[0], options);
+        matched.map_err(|message| raw.error_at(completed, message))?;
+    }
+    Ok(())
+}
+
+fn match_completion(
+    invocation: &mut Event,
+    completion: &mut Event,
+    options: &ReadOptions,
+) -> Result<(), String> {
+    let f = invocation.f.clone();
+    if let Some(key) = completion.key.as_ref().filter(|key| Some(*key) != invocation.key.as_ref()) {
+        let invoked = invocation.key.as_ref().map_or_else(|| "none".to_owned(), visible);
+        return Err(format!("expected the key of the invocation ({invoked}), found {}", visible(key)));
+    }
+    let is_ignored = |part: &str| {
+        !options.ignore_fields.is_empty() && options.ignore_fields.contains(&format!("{f}:{part}"))
+    };
+    if is_ignored("value") {
+        invocation.value = Value::Nil;
+    }
+    if completion.kind != EventKind::Ok || completion.f != f {
+        return Ok(());
+    }
+    if is_ignored("result") {
+        completion.value = invocation.value.clone();
+    }
+    if &*f == "txn" {
+        return match_steps(invocation, completion);
+    }
+    if completion.value.is_nil() || completion.value == invocation.value || options.keep_fields {
+        return Ok(());
+    }
+    match (&*f, &completion.value) {
+        ("add" | "remove", Value::Bool(_)) => {}
+        ("cas", Value::Bool(false)) => fail(completion, Outcome::PreconditionFailed),
+        ("delete", Value::Bool(false)) => fail(completion, Outcome::NotFound),
+        ("acquire" | "release", Value::Bool(false)) => {
+            (completion.kind, completion.value) = (EventKind::Fail, Value::Nil)
+        }
+        ("acquire" | "release", Value::Bool(true)) => completion.value = Value::Nil,
+        (f, _) if invocation.value.is_nil() && (stores_argument(f) || f == "add") => {
+            invocation.value = completion.value.clone()
+        }
+        (f, Value::Bool(true)) if is_update(f) && f != "delete" => {
+            completion.value = invocation.value.clone()
+        }
+        (f, result)
+            if is_update(f) && result.as_text().is_some_and(|text| text.eq_ignore_ascii_case("ok")) =>
+        {
+            completion.value = invocation.value.clone();
+        }
+        (f, result)
+            if is_update(f) || f == "remove" && (invocation.key.is_some() || !invocation.value.is_nil()) =>
+        {
+            return Err(unused_result(f, &invocation.value, result));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn unused_result(f: &str, invoked: &Value, result: &Value) -> String {
+    let mut remedy =
+        format!("If the result does not matter, add {}", argument("ignore-field", &format!("{f}:result")));
+    if matches!(f, "add" | "increment" | "decrement") && result.as_int().is_some() {
+        remedy += &format!(". If it is the counter's new value, add --function {f}={f}-and-get");
+    }
+    format!(
+        "{f} of {} completed with {}, which no built-in model would check. {remedy}",
+        visible(invoked),
+        visible(result)
+    )
+}
+
+/// Checks that a committed transaction has all the micro-operations that it was invoked with, in order. It may have more.
+fn match_steps(invocation: &mut Event, completion: &Event) -> Result<(), String> {
+    if invocation.value.is_nil() {
+        invocation.value = argument_of("txn", &completion.value);
+    }
+    let mut completed = Step::all_in(&completion.value);
+    let is_same = |a: Step<'_>, b: Step<'_>| {
+        a.f == b.f && a.key == b.key && (a.f == "r" || a.value == b.value || a.value.is_nil())
+    };
+    match Step::all_in(&invocation.value).find(|invoked| !completed.any(|step| is_same(*invoked, step))) {
+        Some(missing) => Err(format!(
+            "expected the completion to have the micro-operation {} of its invocation",
+            visible(missing.to_value())
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,266 @@
+//! Turns the standard fields of a record into an event or an operation.
+
+use super::{Content, Interpreter, Interval, Record, Role, proposal};
+use crate::diagnostic::visible;
+use crate::event::{process, unsigned};
+use crate::foreign::ForeignEvent;
+use crate::functions::{argument_of, mapped, only_returns, standard, stores_argument};
+use crate::normalize::NODE;
+use crate::options::argument;
+use crate::times::{self, Time};
+use crate::{EventKind, Outcome, ReadOptions, Text, Value, code, is_read};
+
+/// A time, and whether its unit is known. If it is, the time is in nanoseconds.
+type Timestamp = (Time, bool);
+
+impl Interpreter {
+    /// Returns the content of `record`; `None` if it needs an option, which is then proposed.
+    pub(super) fn content(
+        &mut self,
+        mut record: Record,
+        kept: &[(Text, Value)],
+        options: &ReadOptions,
+    ) -> Result<Option<Content>, String> {
+        let is_operation = record.get(Role::Start).is_some() || record.get(Role::Type).is_none();
+        let states_outcome =
+            [Role::Type, Role::Status, Role::Ok].iter().any(|role| record.get(*role).is_some());
+        let f = self.function(&mut record, options);
+        let Some((outcome, error)) = self.outcome(&mut record, f.as_deref().unwrap_or_default(), options)?
+        else {
+            return Ok(None);
+        };
+        let mut event = ForeignEvent {
+            kind: Some(outcome.kind()),
+            f,
+            error,
+            key: record.take(Role::Key),
+            ..ForeignEvent::default()
+        };
+        if let Some(name) = record.take(Role::Process) {
+            let expected =
+                || format!("expected a process: an integer from 0 or a name, found {}", visible(&name));
+            event.process = Some(process(&name, &self.names).ok_or_else(expected)?);
+        }
+        let f = event.f.clone().unwrap_or_default();
+        let argument = record.take_argument(&f);
+        let result = record.take_result(&f, &mut event)?;
+        event.extra.extend(record.take(Role::Node).map(|node| (NODE.into(), node)));
+        event.extra.extend(std::mem::take(&mut record.extra).into_iter().chain(kept.iter().cloned()));
+        let content = if is_operation {
+            let Some((start, end)) = self.interval(&mut record)? else { return Ok(None) };
+            let has_result = result.as_ref().is_some_and(|result| !result.is_nil());
+            if end.is_none() && event.kind == Some(EventKind::Ok) && (states_outcome || has_result) {
+                return Err(
+                    "expected the `end` of this operation, because it has a result or succeeded".to_owned()
+                );
+            }
+            Content::Operation(operation(event, argument, result, start, end)?)
+        } else {
+            event.index = record.take(Role::Index).map(|index| index_of(&index)).transpose()?.flatten();
+            event.time = record.take_time(Role::Time)?.map(|(time, _)| time);
+            event.value = match (outcome, argument, result.filter(|result| !result.is_nil())) {
+                (Outcome::Invoke, _, Some(_)) => {
+                    return Err("expected an invocation without a `result`".to_owned());
+                }
+                (_, _, Some(result)) => result,
+                (_, argument, None) => argument.unwrap_or_default(),
+            };
+            Content::Event(event)
+        };
+        // Some standard fields mean nothing for this record, e.g. `from` in a read.
+        let unused = record.standard.into_iter().flatten().filter(|(_, _, value)| !value.is_nil());
+        unused.for_each(|(name, ..)| self.propose(proposal::ignoring(&name)));
+        Ok(Some(content))
+    }
+
+    /// Returns the function under the name that models use.
+    fn function(&mut self, record: &mut Record, options: &ReadOptions) -> Option<Text> {
+        let name = record.take(Role::F)?;
+        let notes = &mut self.notes;
+        let f = self.functions.entry(name).or_insert_with_key(|name| {
+            let name = code(name);
+            notes.extend(
+                options.functions.contains_key(&name).then(|| super::Note::Used(name.as_str().into())),
+            );
+            mapped(&name, options).into()
+        });
+        Some(f.clone())
+    }
+
+    /// Returns the outcome and the error; `None` if a text needs to be mapped.
+    ///
+    /// A definite `fail` or `info` in the type or status stands, and the error can only refine it. Otherwise every sign of failure counts,
+    /// and the most specific one must be an exact code or be mapped.
+    fn outcome(
+        &mut self,
+        record: &mut Record,
+        f: &str,
+        options: &ReadOptions,
+    ) -> Result<Option<(Outcome, Option<Value>)>, String> {
+        let type_name = record.standard[Role::Type as usize].as_ref().map(|(name, ..)| name.clone());
+        let [kind, status, error] = [Role::Type, Role::Status, Role::Error].map(|role| record.take(role));
+        let is_set = |value: &Value| {
+            !matches!(value, Value::Bool(false) | Value::Int(0)) && value.as_text() != Some("")
+        };
+        let status = status.filter(|status| status.as_text() != Some(""));
+        let error = error.filter(|error| is_set(error) && options.outcome(error) != Some(Outcome::Ok));
+        let not_ok = record.take_flag(Role::Ok)?.filter(|ok| !ok).map(Value::Bool);
+        let is_unknown = record.take_flag(Role::Unknown)? == Some(true);
+        if let Some(kind) = kind.as_ref().filter(|kind| options.outcome(kind).is_none()) {
+            let is_function = f.is_empty() && standard(&code(kind)).is_some();
+            let as_function = argument("field", &format!("{}=f", type_name.unwrap_or_default()));
+            self.propose(if is_function { as_function } else { proposal::for_outcome(kind) });
+            return Ok(None);
+        }
+        let [of_kind, of_status, of_error] =
+            [&kind, &status, &error].map(|value| value.as_ref().and_then(|value| options.outcome(value)));
+        let is_failure = |outcome: &Outcome| !matches!(outcome, Outcome::Ok | Outcome::Return);
+        let failed_status = status.as_ref().filter(|_| of_status.is_none_or(|outcome| is_failure(&outcome)));
+        let outcome = match of_kind.filter(is_failure).or(of_status.filter(is_failure)) {
+            _ if is_unknown => Outcome::Info,
+            Some(Outcome::Fail) => {
+                of_status.filter(|status| status.is_observation()).unwrap_or(Outcome::Fail)
+            }
+            Some(outcome) => outcome,
+            None => match error.as_ref().or(failed_status).or(not_ok.as_ref()) {
+                None => Outcome::Ok,
+                Some(reason) => {
+                    let of_flag = || not_ok.as_ref().and_then(|flag| options.outcome(flag));
+                    let Some(outcome) = of_error.or_else(of_flag) else {
+                        self.propose(proposal::for_outcome(reason));
+                        return Ok(None);
+                    };
+                    outcome
+                }
+            },
+        };
+        let is_code = |status: &Value| status.as_text().and_then(EventKind::named).is_none();
+        let reason = error.or_else(|| failed_status.filter(|status| is_code(status)).cloned());
+        Ok(Some((outcome, if outcome.is_observation() { Some(outcome.name().into()) } else { reason })))
+    }
+
+    /// Returns the start and the end, which is `None` if the operation never ended. Returns `None` if a unit is missing.
+    fn interval(&mut self, record: &mut Record) -> Result<Option<(Time, Option<Time>)>, String> {
+        // The position of a whole operation in its file says nothing about real time.
+        record.take(Role::Index);
+        if record.get(Role::End) == Some(&Value::Int(i64::MAX)) {
+            record.take(Role::End);
+        }
+        let names = record.standard.each_ref().map(|field| field.as_ref().map(|(name, ..)| name.clone()));
+        let Some((start, start_has_unit)) = record.take_time(Role::Start)? else {
+            return Err("expected a `type`, such as `invoke` or `ok`, or a `start` and an `end`. Map other names with --field NAME=start".to_owned());
+        };
+        let (end, duration) = (record.take_time(Role::End)?, record.take_time(Role::Duration)?);
+        let (role, (time, has_unit)) = match (end, duration) {
+            (Some(end), _) => (Role::End, end),
+            (None, Some(duration)) => (Role::Duration, duration),
+            (None, None) => return Ok(Some((start, None))),
+        };
+        // Two times without a unit have the same one, unless they are epochs of different magnitudes. A duration often has another.
+        let is_alike = role == Role::End
+            && !start_has_unit
+            && !has_unit
+            && (start.number() < 1e9 || time.number() < 100.0 * start.number() || time.number() > 9e18);
+        if !(is_alike || start_has_unit && has_unit) {
+            for (role, _) in [(Role::Start, start_has_unit), (role, has_unit)]
+                .into_iter()
+                .filter(|(_, has_unit)| !has_unit)
+            {
+                let name = names[role as usize].as_deref().unwrap_or_default();
+                self.propose(argument("field", &format!("{name}={}_UNIT", role.name())));
+            }
+            return Ok(None);
+        }
+        let end =
+            if role == Role::End { time } else { Time::Whole(start.in_ns(1).saturating_add(time.in_ns(1))) };
+        Ok(Some((start, Some(end))))
+    }
+}
+
+/// Negative indices are Jepsen's way to omit one.
+fn index_of(value: &Value) -> Result<Option<u64>, String> {
+    let index = unsigned(value).map(Some).or(value.as_int().map(|_| None));
+    index.ok_or_else(|| format!("expected an index: an integer, found {}", visible(value)))
+}
+
+/// Builds an operation. Without a `result`, the `value` serves as both the argument and the result.
+fn operation(
+    mut completion: ForeignEvent,
+    argument: Option<Value>,
+    result: Option<Value>,
+    start: Time,
+    end: Option<Time>,
+) -> Result<Interval, String> {
+    let f = completion.f.clone().unwrap_or_default();
+    if stores_argument(&f) && argument.is_none() {
+        return Err(format!("expected the `value` of this {f}"));
+    }
+    let argument = argument.unwrap_or_default();
+    let (argument, result) = match result.filter(|result| !result.is_nil()) {
+        Some(result) => (argument, result),
+        None if only_returns(&f) || matches!(&*f, "" | "txn") => (argument_of(&f, &argument), argument),
+        None if &*f == "contains" || f.ends_with("-and-get") => (argument, Value::Nil),
+        None => (argument.clone(), argument),
+    };
+    completion.value = result;
+    Ok(Interval { argument, completion, start, end })
+}
+
+impl Record {
+    fn take_flag(&mut self, role: Role) -> Result<Option<bool>, String> {
+        match self.standard[role as usize].take() {
+            None => Ok(None),
+            Some((_, _, Value::Bool(flag))) => Ok(Some(flag)),
+            Some((_, _, Value::Int(flag @ (0 | 1)))) => Ok(Some(flag == 1)),
+            Some((name, _, other)) => {
+                Err(format!("expected true or false in `{name}`, found {}", visible(other)))
+            }
+        }
+    }
+
+    /// Returns a time; `None` if it is missing or negative.
+    fn take_time(&mut self, role: Role) -> Result<Option<Timestamp>, String> {
+        let Some((name, field, value)) = self.standard[role as usize].take() else { return Ok(None) };
+        let time = Time::of(&value)
+            .ok_or_else(|| format!("expected in `{name}` {}, found {}", times::EXPECTED, visible(&value)))?;
+        Ok(time.map(|time| match field.unit_ns.filter(|_| !times::has_unit(&value)) {
+            Some(unit_ns) => (Time::Whole(time.in_ns(unit_ns)), true),
+            None => (time, times::has_unit(&value)),
+        }))
+    }
+
+    /// Returns the argument, which some functions have in several fields.
+    fn take_argument(&mut self, f: &str) -> Option<Value> {
+        let has_value = self.get(Role::Value).is_some_and(|value| !value.is_nil());
+        match f {
+            "cas" if self.get(Role::New).is_some() || self.get(Role::Expected).is_some() => {
+                let expected = self.take(Role::Expected).unwrap_or_default();
+                Some(Value::vector([expected, self.take(Role::New).or_else(|| self.take(Role::Value))?]))
+            }
+            "transfer" if self.get(Role::From).is_some() => {
+                let amount = self.take(Role::Amount).or_else(|| self.take(Role::Value));
+                let parts =
+                    [("from", self.take(Role::From)?), ("to", self.take(Role::To)?), ("amount", amount?)];
+                Some(Value::map(parts.map(|(name, part)| (Value::keyword(name), part))))
+            }
+            _ if !has_value
+                && ["add", "increment", "decrement"].contains(&f.trim_end_matches("-and-get")) =>
+            {
+                self.take(Role::Amount)
+            }
+            _ => self.take(Role::Value),
+        }
+    }
+
+    /// Returns the result. `"found": false` makes the operation an observation of absence, whatever zero value accompanies it.
+    fn take_result(&mut self, f: &str, event: &mut ForeignEvent) -> Result<Option<Value>, String> {
+        let result = self.take(Role::Result);
+        if !is_read(f) {
+            return Ok(result);
+        }
+        if self.take_flag(Role::Found)? == Some(false) && event.kind == Some(EventKind::Ok) {
+            (event.kind, event.error) = (Some(EventKind::Fail), Some(Outcome::NotFound.name().into()));
+        }
+        Ok(result)
+    }
+}

@@ -1,0 +1,119 @@
+//! Turns whole operations into events.
+
+use rustc_hash::FxHashMap;
+
+use crate::diagnostic::Diagnostic;
+use crate::event::MISSING;
+use crate::foreign::ForeignEvent;
+use crate::order::RawEvents;
+use crate::times::{Scale, Time};
+use crate::{Details, Event, EventKind, Process, Value};
+
+/// An operation with its start and end.
+pub(crate) struct Interval {
+    pub(crate) argument: Value,
+    /// Everything else, in the form of the completion.
+    pub(crate) completion: ForeignEvent,
+    pub(crate) start: Time,
+    /// `None` if the operation never ended.
+    pub(crate) end: Option<Time>,
+}
+
+/// What to do if a client starts an operation before its previous one has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Overlap {
+    /// Refuse the file: its times or its clients are wrong.
+    Refuse,
+    /// Give the operation a new client. Porcupine uses `ClientId` only for display, and many programs leave it 0.
+    Split,
+}
+
+/// Returns the events of `operations`, operation by operation, in order of start. O(n log n).
+pub(crate) fn to_events(
+    operations: Vec<(usize, Interval)>,
+    overlap: Overlap,
+) -> Result<RawEvents, Diagnostic> {
+    if let Some((offset, _)) =
+        operations.first().filter(|_| operations.iter().all(|(_, one)| one.end.is_none()))
+    {
+        return Err(Diagnostic::new(
+            *offset,
+            "expected the time at which the operation ended, in `end` or `duration`",
+        ));
+    }
+    let scale = Scale::of(operations.iter().flat_map(|(_, one)| [Some(one.start), one.end]).flatten());
+    let mut timed: Vec<_> = operations
+        .into_iter()
+        .map(|(offset, one)| (scale.ns(one.start), one.end.map(|end| scale.ns(end)), offset, one))
+        .collect();
+    timed.sort_by_key(|(start_ns, end_ns, offset, _)| (*start_ns, end_ns.unwrap_or(u64::MAX), *offset));
+    let numbers = timed.iter().filter_map(|(.., one)| one.completion.process.as_ref()?.number());
+    let mut clients =
+        Clients { next: numbers.max().map_or(1, |max| max.saturating_add(1)), current: FxHashMap::default() };
+    let mut raw = RawEvents::default();
+    for (start_ns, end_ns, offset, Interval { argument, completion, .. }) in timed {
+        if end_ns.is_some_and(|end_ns| end_ns < start_ns) {
+            return Err(Diagnostic::new(offset, "expected an operation that ends at or after its start"));
+        }
+        let may_overlap = overlap == Overlap::Split || completion.process.is_none();
+        let mut completion = completion.event().map_err(|message| Diagnostic { offset, message })?;
+        // A definite failure has ended, even if the file does not say when.
+        let end_ns = end_ns.or((completion.kind == EventKind::Fail).then_some(start_ns));
+        // After an unknown outcome, the recorded end is often artificial: the end of the test.
+        let is_final = may_overlap || completion.kind != EventKind::Info;
+        let Some(process) = clients.assign(&completion.process, start_ns, end_ns, is_final, may_overlap)
+        else {
+            let message = "this operation starts before the previous one of its client has ended. Check the units of the times. If clients \
+                           do have several operations in flight, ignore the client's field with --ignore-field";
+            return Err(Diagnostic::new(offset, message));
+        };
+        (completion.process, completion.index) = (process, MISSING);
+        let details = Details::new(None, completion.extra().to_vec());
+        raw.push(
+            Event {
+                time_ns: start_ns,
+                kind: EventKind::Invoke,
+                value: argument,
+                details,
+                ..completion.clone()
+            },
+            offset,
+        );
+        if let Some(time_ns) = end_ns {
+            raw.push(Event { time_ns, ..completion }, offset);
+        }
+    }
+    Ok(raw)
+}
+
+/// Assigns processes to operations so that none has two in flight.
+struct Clients {
+    next: u64,
+    /// For each client of the file: its current process, the end of its last operation, and whether that end is reliable.
+    current: FxHashMap<Process, (Process, Option<u64>, bool)>,
+}
+
+impl Clients {
+    /// Returns the process for the next operation of `client`; `None` if it overlaps the previous one and must not.
+    fn assign(
+        &mut self,
+        client: &Process,
+        start_ns: u64,
+        end_ns: Option<u64>,
+        is_final: bool,
+        may_overlap: bool,
+    ) -> Option<Process> {
+        let (process, last_end_ns, was_final) =
+            self.current.entry(client.clone()).or_insert_with(|| (client.clone(), Some(0), true));
+        if last_end_ns.is_none_or(|last_end_ns| last_end_ns > start_ns) {
+            let new = Process::Client(self.next);
+            self.next = self.next.saturating_add(1);
+            if last_end_ns.is_some() && *was_final {
+                return may_overlap.then_some(new);
+            }
+            *process = new;
+        }
+        (*last_end_ns, *was_final) = (end_ns, is_final);
+        Some(process.clone())
+    }
+}

@@ -1,0 +1,81 @@
+//! [`Source`]: the facts about a history's file that affect its verdict.
+
+use crate::{Details, Event, Format, History, OrderBy, Text, Value};
+
+/// What a reader learned about a history besides its events. The default describes a history that was recorded in this process.
+#[derive(Clone, Debug, Default)]
+pub struct Source {
+    /// The format of the file.
+    pub format: Option<Format>,
+    /// The initial value, if the file states it.
+    pub initial: Option<Value>,
+    /// Number of events without a time. Their position is used instead.
+    pub untimed: u64,
+    /// Whether the file gives only the order within each process. All processes are then concurrent.
+    pub lacks_real_time: bool,
+    /// Whether the order of the lines contradicts the times, and nothing says which is right.
+    pub is_order_ambiguous: bool,
+    /// Parts of the input that could not be represented, one sentence each. With any, the history can be invalid but not valid.
+    pub omissions: Vec<String>,
+    /// What the reader assumed, one sentence each.
+    pub assumptions: Vec<String>,
+}
+
+/// Field of the first operation in which a converted file keeps its [`Source`]. Other programs ignore it.
+const FIELD: &str = "labrys-source";
+
+impl History {
+    /// Stores the source in the first operation, so that a file written from this history gets the same verdict.
+    #[must_use]
+    pub fn with_embedded_source(self) -> History {
+        let source = self.source();
+        let clients = || self.events().iter().filter(|event| event.process.is_client());
+        let flag = |is_set: bool| is_set.then_some(Value::Bool(true));
+        let omissions = Value::Vector(source.omissions.iter().map(Value::string).collect());
+        let fields = [
+            ("initial", source.initial.clone()),
+            ("ordered-by-time", flag(self.order_by() == OrderBy::Time)),
+            ("lacks-real-time", flag(source.lacks_real_time)),
+            ("omissions", (!source.omissions.is_empty()).then_some(omissions)),
+            ("has-metadata", flag(clients().any(|event| !event.extra().is_empty()))),
+        ];
+        let fields: Vec<(&str, Value)> =
+            fields.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        if fields.is_empty() {
+            return self;
+        }
+        let mut events = self.events().to_vec();
+        if let Some(first) = events.iter_mut().find(|event| event.process.is_client()) {
+            first.add_extra(FIELD, Value::fields(fields));
+        }
+        self.with_events(events)
+    }
+}
+
+/// The flags of an embedded source that concern the reader.
+#[derive(Default)]
+pub(crate) struct Embedded {
+    pub(crate) is_ordered_by_time: bool,
+    /// The non-standard fields were metadata in the original file.
+    pub(crate) has_metadata: bool,
+}
+
+impl Source {
+    /// Moves what [`History::with_embedded_source`] stored in `events` into this source.
+    pub(crate) fn extract(&mut self, events: &mut [Event]) -> Embedded {
+        let mut embedded = Embedded::default();
+        for event in events {
+            let Some(stored) = event.field(FIELD).cloned() else { continue };
+            let rest: Vec<(Text, Value)> =
+                event.extra().iter().filter(|(name, _)| &**name != FIELD).cloned().collect();
+            event.details = Details::new(event.error().cloned(), rest);
+            self.initial = self.initial.take().or_else(|| stored.get("initial").cloned());
+            self.lacks_real_time |= stored.get("lacks-real-time").is_some();
+            let omissions = stored.get("omissions").and_then(Value::as_sequence).unwrap_or_default();
+            self.omissions.extend(omissions.iter().filter_map(Value::as_text).map(str::to_owned));
+            embedded.is_ordered_by_time |= stored.get("ordered-by-time").is_some();
+            embedded.has_metadata |= stored.get("has-metadata").is_some();
+        }
+        embedded
+    }
+}

@@ -1,0 +1,41 @@
+//! Values compare and hash by meaning.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use labrys_history::read_value;
+
+/// Groups of equal values, in ascending order.
+const ORDERED: [&[&str]; 13] = [
+    &["##-Inf"],
+    &["-100000000000000000000", "-1e20"],
+    &["-1.5"],
+    &["0", "0.0", "-0.0"],
+    &["1.5"],
+    &["9007199254740992", "9007199254740992.0"],
+    &["9007199254740993"],
+    &["99999999999999999999"],
+    &["100000000000000000000", "1e20"],
+    &["##NaN"],
+    &["[1 2]", "(1 2.0)"],
+    &["{:a 1 :b [#{1 2}]}", "{:b [#{2 1}] :a 1}"],
+    &["#{1 2}", "#{2.0 1}"],
+];
+
+#[test]
+fn order_equality_and_hashes_agree_with_the_meaning() {
+    let values = ORDERED
+        .iter()
+        .enumerate()
+        .flat_map(|(rank, texts)| texts.iter().map(move |text| (rank, read_value(text).unwrap())));
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    for (rank, value) in values.clone() {
+        for (other_rank, other) in values.clone() {
+            assert_eq!(
+                (value.cmp(&other), value == other),
+                (rank.cmp(&other_rank), rank == other_rank),
+                "{value}, {other}"
+            );
+            assert!(value != other || hasher.hash_one(&value) == hasher.hash_one(&other), "{value}, {other}");
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The scope of a verdict: what it assumes, what was not checked, and the readings of the history if they disagree. Every output shows it.
+
+use labrys_checker::verdict::{Validity, Verdict};
+use labrys_sanitize::text;
+
+use crate::describe::shortened;
+
+/// Maximum length of a sentence, in characters. Commands are kept whole.
+const SENTENCE_LIMIT: usize = 300;
+/// Maximum number of lines of each kind.
+const LINES_LIMIT: usize = 12;
+
+/// Returns the scope as labels with sanitized sentences.
+pub(crate) fn entries(verdict: &Verdict) -> Vec<(&'static str, String)> {
+    let mut entries = Vec::new();
+    for reading in verdict.readings.iter().take(LINES_LIMIT) {
+        let label = match reading.validity {
+            Validity::Valid => "valid with",
+            Validity::Unknown => "unknown with",
+            Validity::Invalid => "invalid with",
+        };
+        entries.push((label, text::line(&reading.command)));
+        entries.extend(
+            (!reading.reason.is_empty()).then(|| ("  because", shortened(&reading.reason, SENTENCE_LIMIT))),
+        );
+    }
+    for (label, sentences) in [("assumed", &verdict.assumptions), ("not checked", &verdict.not_checked)] {
+        entries.extend(
+            sentences
+                .iter()
+                .take(LINES_LIMIT)
+                .map(|sentence| (label, text::line(shortened(sentence, SENTENCE_LIMIT)))),
+        );
+    }
+    entries
+}
+
+/// Returns the scope for a terminal, as indented lines.
+#[must_use]
+pub fn text(verdict: &Verdict) -> String {
+    entries(verdict).into_iter().map(|(label, sentence)| format!("  {label:12} {sentence}\n")).collect()
+}

@@ -1,0 +1,156 @@
+//! Finds the histories in the named files and directories, and tells whether some could be the parts of one history.
+//!
+//! Every file in a directory is checked as a history, unless it is known to be something else.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use labrys_checker::CheckSpec;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_history::{Format, History, Process};
+
+/// Extensions of files that are never histories.
+const NOT_HISTORIES: [&str; 9] = ["html", "md", "pdf", "png", "sarif", "svg", "toml", "xml", "gif"];
+
+/// What Jepsen and Maelstrom write beside `history.edn`: other forms of it, parts of it, results and logs.
+const JEPSEN_FILES: [&str; 11] = [
+    "elle",
+    "history.fressian",
+    "history.txt",
+    "independent",
+    "jepsen.log",
+    "node-logs",
+    "results.edn",
+    "test.edn",
+    "test.fressian",
+    "test.jepsen",
+    "linear.svg",
+];
+
+/// A file that holds a history.
+pub struct Found {
+    pub path: PathBuf,
+    /// Whether it is in the directory of a run, and therefore complete.
+    pub is_of_run: bool,
+}
+
+/// Returns the named files and the histories in the named directories.
+pub fn find(paths: &[PathBuf]) -> anyhow::Result<Vec<Found>> {
+    let mut found = Vec::new();
+    for path in paths {
+        let before = found.len();
+        if path.is_dir() {
+            search(path, &mut BTreeSet::new(), &mut found)?;
+            ensure!(found.len() > before, "{}: there is no history in this directory", path.display());
+        } else {
+            found.push(Found { path: path.clone(), is_of_run: run_of(path).is_some() });
+        }
+    }
+    Ok(found)
+}
+
+fn search(directory: &Path, visited: &mut BTreeSet<PathBuf>, found: &mut Vec<Found>) -> anyhow::Result<()> {
+    let context = || format!("looking for histories in {}", directory.display());
+    if !visited.insert(directory.canonicalize().with_context(context)?) {
+        return Ok(());
+    }
+    if RunDirectory::open(directory).is_ok_and(|run| run.spec().exists() || run.history().exists()) {
+        found.push(Found { path: directory.join("history.jsonl"), is_of_run: true });
+        return Ok(());
+    }
+    let mut entries = entries(directory).with_context(context)?;
+    let is_jepsen = directory.join("history.edn").is_file();
+    entries.retain(|path| !(is_not_history(path) || is_jepsen && is_jepsen_output(path)));
+    for path in entries {
+        if path.is_dir() {
+            search(&path, visited, found)?;
+        } else if !path.is_file() {
+            bail!("{} is not a regular file. Name the histories instead of their directory", path.display());
+        } else if visited.insert(path.canonicalize().with_context(context)?) {
+            let is_of_run = is_jepsen
+                && path.ends_with("history.edn")
+                && JEPSEN_FILES.iter().any(|name| directory.join(name).exists());
+            found.push(Found { path, is_of_run });
+        }
+    }
+    Ok(())
+}
+
+/// Lists a directory by name, with links such as `latest` last, so that a run is reported under its own name.
+fn entries(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let mut entries =
+        std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
+    entries.sort_by_key(|path| (path.is_symlink(), path.clone()));
+    Ok(entries)
+}
+
+fn is_not_history(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default();
+    [".git", ".gitignore", ".gitkeep", ".DS_Store"].iter().any(|known| name == *known)
+        || !path.is_dir()
+            && path.extension().is_some_and(|extension| {
+                NOT_HISTORIES.iter().any(|known| extension.eq_ignore_ascii_case(known))
+            })
+}
+
+/// Jepsen also makes a directory for the logs of each node.
+fn is_jepsen_output(path: &Path) -> bool {
+    let is_log = |path: &PathBuf| {
+        path.extension()
+            .is_some_and(|extension| ["log", "out", "err", "conf"].iter().any(|known| extension == *known))
+    };
+    JEPSEN_FILES.iter().any(|name| path.ends_with(name))
+        || entries(path).is_ok_and(|entries| entries.iter().all(is_log))
+}
+
+fn run_of(history: &Path) -> Option<RunDirectory> {
+    let history = history.canonicalize().ok().filter(|path| path.ends_with("history.jsonl"))?;
+    RunDirectory::open(history.parent()?).ok()
+}
+
+/// Returns the specification that a run stored beside `history`; an empty one for any other file.
+pub fn stored_spec(history: &Path) -> anyhow::Result<CheckSpec> {
+    run_of(history).map_or_else(|| Ok(CheckSpec::default()), |run| run.read_spec())
+}
+
+/// What tells whether a file could be part of a larger history.
+pub struct Extent {
+    pub format: Option<Format>,
+    /// The path without digits, which rotated logs and the logs of numbered clients share.
+    pattern: String,
+    processes: BTreeSet<Process>,
+    indices: (u64, u64),
+    /// `None` if the file has no times.
+    times_ns: Option<(u64, u64)>,
+}
+
+impl Extent {
+    /// Returns `None` for an empty history.
+    pub fn of(path: &Path, history: &History) -> Option<Extent> {
+        let (first, last) = (history.events().first()?, history.events().last()?);
+        let clients =
+            history.events().iter().map(|event| &event.process).filter(|process| process.is_client());
+        Some(Extent {
+            format: history.source().format,
+            pattern: path.to_string_lossy().replace(|c: char| c.is_ascii_digit(), ""),
+            processes: clients.collect::<BTreeSet<_>>().into_iter().cloned().collect(),
+            indices: (first.index, last.index),
+            times_ns: (history.source().untimed == 0).then_some((first.time_ns, last.time_ns)),
+        })
+    }
+
+    /// Two files are separate histories if one client works in both at the same time.
+    pub fn can_join(&self, other: &Extent) -> bool {
+        let are_disjoint = |a: (u64, u64), b: (u64, u64)| a.1 <= b.0 || b.1 <= a.0;
+        let is_one_client_each = self.processes.len() == 1 && other.processes.len() == 1;
+        let in_sequence = match (self.times_ns, other.times_ns) {
+            (Some(a), Some(b)) => are_disjoint(a, b) || is_one_client_each,
+            _ => self.pattern == other.pattern,
+        };
+        self.format == other.format
+            && (self.processes.is_disjoint(&other.processes)
+                || are_disjoint(self.indices, other.indices)
+                || in_sequence)
+    }
+}

@@ -1,0 +1,401 @@
+//! `labrys check`: checks recorded histories.
+
+mod files;
+mod notes;
+mod options;
+
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow};
+use labrys_checker::statistics::Statistics;
+use labrys_checker::verdict::{CheckVerdict, Reading, Validity, Verdict};
+use labrys_checker::{Budget, CheckSpec, Context, Isolation, spec};
+use labrys_harness::memory::memory_budget_bytes;
+use labrys_history::{EventKind, History, ReadError, ReadOptions, ReadReport, read_joined};
+use labrys_reports::ci::Suite;
+use labrys_reports::{Inputs, RunDescription, counterexample, linearizations, report, scope, summary};
+use labrys_sanitize::text;
+use serde::Serialize;
+
+use crate::exit::{self, Failure, Outcome};
+use crate::output::{print_json, write_file};
+use crate::pipeline::Pipeline;
+use files::Extent;
+pub use options::Arguments;
+use options::Files;
+
+/// Reading gets at least this long, so that a tiny time limit still tests the checker.
+const MIN_READING_TIME: Duration = Duration::from_secs(2);
+
+/// The result for one history: a row of the table, and of the JSON.
+#[derive(Default, Serialize)]
+struct Row {
+    file: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verdict: Option<Verdict>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    operations: usize,
+    milliseconds: f64,
+    #[serde(skip)]
+    code: u8,
+    /// Its section of the page of counterexamples.
+    #[serde(skip)]
+    counterexample: Option<String>,
+}
+
+/// A history with its verdict.
+struct Checked {
+    read: ReadReport,
+    verdict: Verdict,
+    extent: Option<Extent>,
+}
+
+pub fn run(arguments: &Arguments) -> Outcome {
+    let page = arguments.counterexamples.as_deref().map(|page| ("--counterexamples", page));
+    let mut written = page.into_iter().chain(arguments.outputs.named());
+    if let Some((option, file)) = written.find(|(_, file)| is_among(file, &arguments.paths)) {
+        return Err(Failure::usage(anyhow!(
+            "{option} {}: this file is a history to check. Use another file",
+            file.display()
+        )));
+    }
+    let mut pipeline = Pipeline::new(&arguments.outputs);
+    let outcome = check_all(arguments, &mut pipeline);
+    pipeline.finish(outcome)
+}
+
+/// Returns whether `page` is one of `files`, under any name.
+fn is_among(page: &Path, files: &[PathBuf]) -> bool {
+    let Ok(page) = page.canonicalize() else { return false };
+    files.iter().any(|file| file.canonicalize().is_ok_and(|file| file == page))
+}
+
+fn check_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
+    let found = files::find(&arguments.paths).map_err(Failure::usage)?;
+    let paths: Vec<PathBuf> = found.iter().map(|file| file.path.clone()).collect();
+    let histories: Vec<&[PathBuf]> =
+        paths.chunks(if arguments.files == Some(Files::Joined) { paths.len() } else { 1 }).collect();
+    if arguments.report.is_some() && histories.len() > 1 {
+        let count = histories.len();
+        return Err(Failure::usage(anyhow!(
+            "--report works only for a single file, not for {count}. Check the files one by one, or remove --report"
+        )));
+    }
+    let (mut rows, extents): (Vec<Row>, Vec<Option<Extent>>) =
+        histories.iter().map(|paths| check_and_show(paths, arguments, pipeline)).unzip();
+    let mut codes: Vec<u8> = rows.iter().map(|row| row.code).collect();
+    let groups = if arguments.files.is_none() { possible_parts(&found, &extents) } else { Vec::new() };
+    for parts in groups {
+        let separate = parts
+            .iter()
+            .filter_map(|part| rows[*part].verdict.as_ref())
+            .map(|verdict| verdict.validity)
+            .max();
+        let paths: Vec<PathBuf> = parts.iter().map(|part| paths[*part].clone()).collect();
+        if let Some(row) =
+            separate.and_then(|separate| compare_with_joined(&paths, separate, arguments, pipeline))
+        {
+            parts.iter().for_each(|part| codes[*part] = row.code);
+            rows.push(row);
+        }
+    }
+    if arguments.json {
+        print_json(&rows)?;
+    }
+    if rows.len() > 1 {
+        print!("{}", table(&rows));
+    }
+    // This comes last, so that a page that cannot be written does not cost the verdicts.
+    if let Some(page) =
+        arguments.counterexamples.as_ref().filter(|_| rows.iter().any(|row| row.verdict.is_some()))
+    {
+        write_counterexamples(page, arguments, &rows).map_err(Failure::environment)?;
+    }
+    Ok(codes.into_iter().max_by_key(|code| severity(*code)).unwrap_or(exit::USAGE))
+}
+
+/// Orders exit codes: valid, unknown, invalid, and then errors.
+fn severity(code: u8) -> u8 {
+    match code {
+        1 => 2,
+        2 => 1,
+        other => other,
+    }
+}
+
+/// Returns the groups of files, by position, that could be the parts of one history.
+fn possible_parts(found: &[files::Found], extents: &[Option<Extent>]) -> Vec<Vec<usize>> {
+    let mut groups: Vec<Vec<(usize, &Extent)>> = Vec::new();
+    for (position, extent) in extents.iter().enumerate().filter(|(position, _)| !found[*position].is_of_run) {
+        let Some(extent) = extent else { continue };
+        match groups.iter_mut().find(|group| group.iter().all(|(_, other)| extent.can_join(other))) {
+            Some(group) => group.push((position, extent)),
+            None => groups.push(vec![(position, extent)]),
+        }
+    }
+    let groups = groups.into_iter().filter(|group| group.len() > 1);
+    groups.map(|group| group.into_iter().map(|(position, _)| position).collect()).collect()
+}
+
+/// Checks `paths` as one history. If that gives another verdict than checking them separately, reports both and returns an unknown row.
+fn compare_with_joined(
+    paths: &[PathBuf],
+    separate: Validity,
+    arguments: &Arguments,
+    pipeline: &mut Pipeline<'_>,
+) -> Option<Row> {
+    let joined = check(paths, arguments, false).ok().filter(|joined| joined.verdict.validity != separate)?;
+    let spec = arguments.spec(CheckSpec::default());
+    let reading = |files: &str, validity, reason: &str| {
+        let command = command(&format!("{} --files {files}", quoted(paths)), &spec);
+        Reading { spec: spec.clone(), validity, reason: reason.to_owned(), command }
+    };
+    let violated = joined.verdict.checks.iter().find(|check| check.validity != Validity::Valid);
+    let readings = vec![
+        reading("separate", separate, ""),
+        reading("joined", joined.verdict.validity, violated.map_or("", |check| &check.reason)),
+    ];
+    let reason =
+        "the verdict depends on whether the files are separate histories or the parts of one (--files)";
+    let undecided = CheckVerdict::new(Reading::CHECKER, Validity::Unknown, reason.to_owned(), Vec::new());
+    let verdict = Verdict { spec, readings, ..Verdict::of(vec![undecided]) };
+    let (name, history) = (name_of(paths), &joined.read.history);
+    let run = RunDescription { name: name.clone(), ..RunDescription::default() };
+    println!("{name}: unknown, because {reason}");
+    print!("{}", scope::text(&verdict));
+    pipeline.add(Suite::of(&Inputs { history, verdict: &verdict, run: &run }, &paths[0], None));
+    let (code, operations) = (exit::of(verdict.validity), history.operations().len());
+    Some(Row { file: name, verdict: Some(verdict), operations, code, ..Row::default() })
+}
+
+fn name_of(paths: &[PathBuf]) -> String {
+    let others =
+        if paths.len() > 1 { format!(" joined with {} more", paths.len() - 1) } else { String::new() };
+    text::line(paths[0].display()) + &others
+}
+
+fn quoted(paths: &[PathBuf]) -> String {
+    let quote = |path: &PathBuf| shlex::try_quote(&path.to_string_lossy()).unwrap_or_default().into_owned();
+    paths.iter().map(quote).collect::<Vec<_>>().join(" ")
+}
+
+fn command(files: &str, spec: &CheckSpec) -> String {
+    [vec![format!("labrys check {files}")], spec.arguments()].concat().join(" ")
+}
+
+/// Returns the arguments that name the history in `paths`.
+fn files_argument(paths: &[PathBuf]) -> String {
+    quoted(paths) + if paths.len() > 1 { " --files joined" } else { "" }
+}
+
+/// Checks one history and prints the result.
+fn check_and_show(
+    paths: &[PathBuf],
+    arguments: &Arguments,
+    pipeline: &mut Pipeline<'_>,
+) -> (Row, Option<Extent>) {
+    let started = Instant::now();
+    let checked = check(paths, arguments, true);
+    let mut row =
+        Row { file: name_of(paths), milliseconds: started.elapsed().as_secs_f64() * 1e3, ..Row::default() };
+    let mut extent = None;
+    let shown = checked.and_then(|mut checked| {
+        let shown = show(&mut row, paths, &checked, arguments, pipeline);
+        (row.verdict, extent) = (Some(checked.verdict), checked.extent.take());
+        // A large history has millions of small allocations. Nothing needs to wait until they are freed.
+        let _ = std::thread::Builder::new().spawn(move || drop(checked.read));
+        shown.map_err(Failure::environment)
+    });
+    if let Err(failure) = shown {
+        let message = exit::in_words(&failure.error);
+        eprintln!("labrys: {message}");
+        pipeline.add(Suite::failed(&row.file, &message));
+        row.code = failure.code;
+        row.error = row.verdict.is_none().then_some(message);
+    }
+    (row, extent)
+}
+
+/// Reads and checks the history whose parts are in `paths`.
+fn check(paths: &[PathBuf], arguments: &Arguments, shows_warnings: bool) -> Result<Checked, Failure> {
+    let spec = arguments.spec(files::stored_spec(&paths[0]).map_err(Failure::usage)?);
+    let started = Instant::now();
+    let mut read = read(paths, &spec)?;
+    for warning in read.warnings.iter().filter(|_| shows_warnings) {
+        eprintln!("labrys: warning: {}", text::line(warning));
+    }
+    let has_siblings = arguments.paths.len() > 1 || arguments.paths[0].is_dir();
+    let extent = has_siblings.then(|| Extent::of(&paths[0], &read.history)).flatten();
+    read.history = read.history.timed_from_start();
+    let clock = || started.elapsed();
+    let context = Context {
+        budget: budget(&spec, &clock),
+        all: arguments.all,
+        linearization: arguments.linearization,
+        ..Context::default()
+    };
+    let mut verdict = spec::check(&read.history, &spec, &context)
+        .with_context(|| name_of(paths))
+        .map_err(Failure::usage)?;
+    verdict.set_files(&files_argument(paths));
+    Ok(Checked { read, verdict, extent })
+}
+
+fn budget<'c>(spec: &CheckSpec, clock: &'c (dyn Fn() -> Duration + Sync)) -> Budget<'c> {
+    Budget::unlimited()
+        .with_time_limit(clock, time_limit(spec))
+        .with_memory_limit_bytes(memory_limit_bytes(spec))
+}
+
+fn time_limit(spec: &CheckSpec) -> Duration {
+    spec.time_limit_ms.map_or(Duration::MAX, Duration::from_millis)
+}
+
+fn memory_limit_bytes(spec: &CheckSpec) -> usize {
+    spec.memory_limit_mib.map_or_else(memory_budget_bytes, |limit| {
+        usize::try_from(limit.saturating_mul(1 << 20)).unwrap_or(usize::MAX)
+    })
+}
+
+/// Reads a history within the limits of `spec`. If one is exceeded, the result is unknown, as it is for a search.
+fn read(paths: &[PathBuf], spec: &CheckSpec) -> Result<ReadReport, Failure> {
+    let options = ReadOptions { memory_limit_bytes: Some(memory_limit_bytes(spec)), ..spec.read.clone() };
+    let (sender, receiver) = mpsc::channel();
+    let files = paths.to_vec();
+    // The parsers recurse, and are tested with the stack of a main thread.
+    std::thread::Builder::new().stack_size(8 << 20).spawn(move || {
+        let _ = sender.send(read_joined(&files.iter().map(PathBuf::as_path).collect::<Vec<_>>(), &options));
+    })?;
+    let unknown = |error| Failure { code: exit::of(Validity::Unknown), error };
+    match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
+        Ok(Ok(read)) => Ok(read),
+        Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.into())),
+        Ok(Err(error)) => Err(Failure::usage(error)),
+        Err(mpsc::RecvTimeoutError::Timeout) => Err(unknown(anyhow!(
+            "{}: the time limit ran out while reading it. Raise --check-time-limit",
+            name_of(paths)
+        ))),
+        Err(mpsc::RecvTimeoutError::Disconnected) => {
+            Err(anyhow!("{}: the reader failed. Please report this bug with the file", name_of(paths)).into())
+        }
+    }
+}
+
+/// Prints a verdict, fills in its row, and writes its report if one was requested.
+fn show(
+    row: &mut Row,
+    paths: &[PathBuf],
+    Checked { read, verdict, .. }: &Checked,
+    arguments: &Arguments,
+    pipeline: &mut Pipeline<'_>,
+) -> anyhow::Result<()> {
+    let history = &read.history;
+    (row.operations, row.code) = (history.operations().len(), exit::of(verdict.validity));
+    println!(
+        "{}: {} ({} operations, {:.0} ms)",
+        row.file,
+        word(verdict.validity),
+        row.operations,
+        row.milliseconds
+    );
+    if arguments.linearization {
+        print!("{}", linearizations(verdict, history));
+    }
+    for note in notes::notes(history, verdict) {
+        eprintln!("labrys: note: {note}");
+    }
+    if arguments.counterexamples.is_some() {
+        row.counterexample = counterexample_section(&paths[0], history, verdict);
+    }
+    let run = RunDescription {
+        history: if read.lines_are_events { row.file.clone() } else { String::new() },
+        name: row.file.clone(),
+        command: command(&files_argument(paths), &verdict.spec),
+        ..RunDescription::default()
+    };
+    let inputs = Inputs { history, verdict, run: &run };
+    let page = arguments.report.as_ref().map(|directory| report::write(directory, &inputs)).transpose()?;
+    pipeline.add(Suite::of(&inputs, &paths[0], page.as_deref()));
+    if verdict.validity != Validity::Valid || page.is_some() {
+        print!("{}", summary::text(&inputs, page.as_deref(), exit::colour()));
+    } else {
+        print!("{}", scope::text(verdict));
+    }
+    if is_only_vacuous(history, verdict) {
+        println!("next    if you expect these failures, add --allow-vacuous");
+    }
+    Ok(())
+}
+
+/// Returns whether the verdict is unknown only because some function never succeeded. If nothing did, the test is broken and must not pass.
+fn is_only_vacuous(history: &History, verdict: &Verdict) -> bool {
+    let not_valid = verdict.checks.iter().filter(|check| check.validity != Validity::Valid);
+    not_valid.map(|check| &check.checker).eq([Statistics::NAME])
+        && history.events().iter().any(|event| event.process.is_client() && event.kind == EventKind::Ok)
+}
+
+/// Returns the section for the page of counterexamples, if a part of the history is invalid by itself.
+fn counterexample_section(file: &Path, history: &History, verdict: &Verdict) -> Option<String> {
+    let title = file.file_name().unwrap_or_default().to_string_lossy();
+    // Writing to memory does not fail.
+    counterexample::markdown(&title, verdict, history).unwrap_or_default().or_else(|| {
+        let isolation = verdict.checks.iter().find(|check| check.checker == Isolation::NAME)?;
+        let started = Instant::now();
+        let clock = || started.elapsed();
+        let context = Context { budget: budget(&verdict.spec, &clock), ..Context::default() };
+        let found =
+            spec::isolation(history, &verdict.spec).ok()?.counterexample(history, isolation, &context)?;
+        counterexample::markdown_of_transactions(&title, &found, history.operations().len()).ok()
+    })
+}
+
+fn write_counterexamples(page: &Path, arguments: &Arguments, rows: &[Row]) -> anyhow::Result<()> {
+    let mut text = format!(
+        "# Minimal counterexamples\n\nMade by `labrys check FILES{} --counterexamples {}`. Each section shows a few \
+         operations of a history that are invalid by themselves. `├──┤` is an operation from its invocation to its completion. \
+         `├┄┄▷` is an operation that may take effect later or never. The distances are not to scale.\n\n",
+        arguments.model.as_ref().map(|model| format!(" --model {model}")).unwrap_or_default(),
+        page.display()
+    );
+    text.extend(rows.iter().filter_map(|row| row.counterexample.as_deref()));
+    write_file(page, &text)
+}
+
+fn word(validity: Validity) -> &'static str {
+    match validity {
+        Validity::Valid => "valid",
+        Validity::Invalid => "INVALID",
+        Validity::Unknown => "unknown",
+    }
+}
+
+fn table(rows: &[Row]) -> String {
+    let width = rows.iter().map(|row| row.file.chars().count()).max().unwrap_or(0);
+    let mut text = format!("\n{:width$}  {:>10}  {:>9}  verdict\n", "file", "operations", "ms");
+    for row in rows {
+        let word = row.verdict.as_ref().map_or("error", |verdict| word(verdict.validity));
+        text.push_str(&format!(
+            "{:width$}  {:>10}  {:>9.1}  {word}\n",
+            row.file, row.operations, row.milliseconds
+        ));
+    }
+    let count = |validity| {
+        rows.iter().filter(|row| row.verdict.as_ref().map(|verdict| verdict.validity) == validity).count()
+    };
+    let [valid, invalid, unknown] =
+        [Validity::Valid, Validity::Invalid, Validity::Unknown].map(|validity| count(Some(validity)));
+    text + &format!("{valid} valid, {invalid} invalid, {unknown} unknown, {} not checked\n", count(None))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_is_worse_than_valid_but_better_than_invalid() {
+        assert!([0, 2, 1, 254, 255].is_sorted_by(|a, b| severity(*a) < severity(*b)));
+    }
+}

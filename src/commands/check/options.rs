@@ -1,0 +1,206 @@
+//! The options of `labrys check`, and the specification that they give.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use labrys_checker::models::MODELS;
+use labrys_checker::spec::{self, CheckSpec, Compare, NilRead};
+use labrys_checker::specifications::SPECIFICATIONS;
+use labrys_checker::transactions::DataModel;
+use labrys_checker::transactions::consistency::{LEVELS, LevelRow};
+use labrys_checker::transactions::sessions::Guarantee;
+use labrys_history::{FUNCTIONS, Format, Outcome, Value, field_names, read_value};
+
+use crate::commands::format_named;
+use crate::commands::reading::Reading;
+use crate::pipeline::PipelineFiles;
+
+const EXAMPLES: &str = "\
+Examples:
+  labrys check history.edn                                    detect the model from the operations
+  labrys check labrys-runs/latest                             check a run again, as it was checked
+  labrys check store/ --model cas-register --initial 0        check every history below a directory
+  labrys check transactions.edn --consistency snapshot-isolation
+  labrys check log.csv --field t0=start --ignore-field trace --outcome conflict=fail
+
+Exit codes, the worst of all files: 0 valid, 2 unknown, 1 invalid, 254 a file or an option cannot be used, 255 a report cannot be written.";
+
+/// Lists the formats, standard names, models and levels.
+fn reference() -> String {
+    fn list(rows: impl Iterator<Item = (&'static str, &'static str)>) -> String {
+        rows.map(|(name, description)| format!("  {name:21}{description}\n")).collect()
+    }
+    fn names(rows: impl Iterator<Item = &'static [&'static str]>) -> String {
+        let row = |names: &[&str]| {
+            if names.len() == 1 {
+                names[0].to_owned()
+            } else {
+                format!("{} ({})", names[0], names[1..].join(", "))
+            }
+        };
+        format!("  {}\n", rows.map(row).collect::<Vec<_>>().join(", "))
+    }
+    let levels = |levels: &[LevelRow]| {
+        format!("  {}\n", levels.iter().map(|level| level.name).collect::<Vec<_>>().join(", "))
+    };
+    let data_models = DataModel::ALL.into_iter().map(|data| (data.name(), data.description()));
+    let sections = [
+        ("Formats (--format)", list(Format::ALL.iter().map(|format| (format.name(), format.description())))),
+        (
+            "Standard fields of json and csv (--field). Case, `_` and `-` do not matter; a time may end in _ns, _us, _ms or _s",
+            names(field_names()),
+        ),
+        ("Standard functions (--function)", names(FUNCTIONS.into_iter())),
+        ("Outcomes (--outcome)", names(Outcome::CODES.into_iter().map(|(_, codes)| codes))),
+        (
+            "Models (--model)",
+            list(MODELS.iter().map(|model| (model.name, model.description)).chain(data_models)),
+        ),
+        (
+            "Checkers of weaker properties (--model)",
+            list(SPECIFICATIONS.iter().map(|row| (row.name, row.description))),
+        ),
+        (
+            "Isolation levels of transactions (--consistency), weaker ones first",
+            LEVELS.chunks(3).map(levels).collect(),
+        ),
+        (
+            "Guarantees for single reads and writes (--consistency)",
+            list(Guarantee::ALL.into_iter().map(|one| (one.name(), one.description()))),
+        ),
+    ];
+    sections.map(|(title, body)| format!("{title}:\n{body}\n")).concat() + EXAMPLES
+}
+
+/// Whether several files are separate histories or the parts of one.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Files {
+    Separate,
+    Joined,
+}
+
+#[derive(clap::Args)]
+#[command(after_help = EXAMPLES, after_long_help = reference())]
+pub struct Arguments {
+    /// Histories, directories of histories or of runs, or - for standard input
+    #[arg(required = true, value_name = "FILE")]
+    pub paths: Vec<PathBuf>,
+    /// Model that defines the correct results; --help lists them [default: detected from the operations]
+    #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(spec::model_names()), hide_possible_values = true)]
+    pub model: Option<String>,
+    /// State before the first operation, in EDN: nil, 0, "text", {:x 0} by key, @FILE with such a value, or `unknown` for any state
+    /// that explains the results [default: nil; the verdict is unknown if the results suggest another]
+    #[arg(long, value_name = "VALUE", allow_hyphen_values = true, value_parser = initial)]
+    initial: Option<String>,
+    /// Isolation level of transactions, e.g. snapshot-isolation, or guarantee for single reads and writes, e.g. causal
+    /// [default: strict-serializable, linearizable]
+    #[arg(long, value_name = "LEVEL")]
+    consistency: Option<String>,
+    /// Write a report with a timeline into this directory; only for a single history
+    #[arg(long, value_name = "DIR")]
+    pub report: Option<PathBuf>,
+    /// Print the verdicts as JSON on standard output
+    #[arg(long)]
+    pub json: bool,
+    /// Time for reading and checking one history, after which the verdict is unknown [default: 60s]
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds)]
+    check_time_limit: Option<u64>,
+    /// Memory for reading and checking one history, in MiB [default: half of the machine's memory]
+    #[arg(long, value_name = "MIB", hide_short_help = true)]
+    memory_limit: Option<u64>,
+    /// Property of single keys that reveals the order of their values in rw-register: nothing, writes-follow-reads, sequential-keys or
+    /// linearizable-keys [default: writes-follow-reads]
+    #[arg(long, value_name = "PROPERTY", hide_short_help = true)]
+    assume: Option<String>,
+    /// Accept a history in which some function never succeeded; otherwise its verdict is unknown
+    #[arg(long, hide_short_help = true)]
+    allow_vacuous: bool,
+    /// Check every key, even after one is invalid
+    #[arg(long, hide_short_help = true)]
+    pub all: bool,
+    /// Print the beginning and the end of a linearization of each valid key; with --json, all of it as indices of invocations
+    #[arg(long, hide_short_help = true)]
+    pub linearization: bool,
+    /// Write a Markdown page with a minimal counterexample for each invalid history
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub counterexamples: Option<PathBuf>,
+    #[command(flatten)]
+    pub outputs: PipelineFiles,
+    #[command(flatten)]
+    reading: Reading,
+    /// Format of the files, see the list below [default: detected from the content]
+    #[arg(long, value_name = "FORMAT", value_parser = format_named, hide_short_help = true)]
+    format: Option<Format>,
+    /// Whether the files are separate histories, or the parts of one, such as the logs of its clients [default: both, if they could be parts]
+    #[arg(long, value_name = "separate|joined", hide_possible_values = true, hide_short_help = true)]
+    pub files: Option<Files>,
+    /// Meaning of a read of nil: the key is absent, or it matches any state, as in Knossos [default: absent; both for a Jepsen history
+    /// that does not start empty]
+    #[arg(long, value_name = "absent|any", hide_possible_values = true, hide_short_help = true,
+        value_parser = PossibleValuesParser::new(["absent", "any"]).map(|name| if name == "any" { NilRead::Any } else { NilRead::Absent }))]
+    nil_read: Option<NilRead>,
+    /// Whether "1" differs from 1 and "" from nil (exact) or not (loose) [default: both, if the file has both spellings]
+    #[arg(long, value_name = "exact|loose", hide_possible_values = true, hide_short_help = true,
+        value_parser = PossibleValuesParser::new(["exact", "loose"]).map(|name| if name == "loose" { Compare::Loose } else { Compare::Exact }))]
+    compare: Option<Compare>,
+    /// Longest time without a successful operation; a longer outage makes the history invalid
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds, help_heading = "Availability", hide_short_help = true)]
+    max_outage: Option<u64>,
+    /// Largest share of the history, in percent, that outages of 500 ms or more may take
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100), help_heading = "Availability", hide_short_help = true)]
+    max_outage_percent: Option<u8>,
+    /// Longest time from the end of a fault to the next successful operation
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds, help_heading = "Availability", hide_short_help = true)]
+    max_recovery: Option<u64>,
+    /// Smallest share of the operations, in percent, that must succeed. A failed cas, acquire or release does not count
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100), help_heading = "Availability", hide_short_help = true)]
+    min_success_percent: Option<u8>,
+}
+
+impl Arguments {
+    /// Returns `stored`, the specification of a run or an empty one, overridden by these options.
+    pub fn spec(&self, stored: CheckSpec) -> CheckSpec {
+        let is_same_model = self.model.is_none() || self.model == stored.model;
+        let mut spec = CheckSpec {
+            model: self.model.clone().or(stored.model),
+            initial: self.initial.clone().or(stored.initial),
+            consistency: self.consistency.clone().or(stored.consistency.filter(|_| is_same_model)),
+            assume: self.assume.clone().or(stored.assume),
+            nil_read: self.nil_read.or(stored.nil_read),
+            compare: self.compare.or(stored.compare),
+            allow_vacuous: self.allow_vacuous || stored.allow_vacuous,
+            time_limit_ms: self.check_time_limit.or(stored.time_limit_ms).or(Some(DEFAULT_TIME_LIMIT_MS)),
+            // A run directory is untrusted, so it cannot raise the memory limit.
+            memory_limit_mib: self.memory_limit,
+            ..stored
+        };
+        let limits = &mut spec.availability;
+        limits.max_outage_ms = self.max_outage.or(limits.max_outage_ms);
+        limits.max_outage_percent = self.max_outage_percent.or(limits.max_outage_percent);
+        limits.max_recovery_ms = self.max_recovery.or(limits.max_recovery_ms);
+        limits.min_success_percent = self.min_success_percent.or(limits.min_success_percent);
+        spec.read.format = self.format.or(spec.read.format);
+        self.reading.apply(&mut spec.read);
+        spec
+    }
+}
+
+const DEFAULT_TIME_LIMIT_MS: u64 = 60_000;
+
+/// Parses a duration, rounded up to milliseconds.
+fn milliseconds(text: &str) -> Result<u64, humantime::DurationError> {
+    let duration: Duration = humantime::parse_duration(text)?;
+    Ok(u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX))
+}
+
+/// Returns the initial value as EDN. `@FILE` is replaced by the file's content, in JSON or EDN.
+fn initial(text: &str) -> anyhow::Result<String> {
+    let Some(file) = text.strip_prefix('@') else {
+        return read_value(text).map(|_| text.to_owned()).map_err(anyhow::Error::msg);
+    };
+    let text = std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{file}: {error}"))?;
+    let value = serde_json::from_str::<Value>(&text).ok().or_else(|| read_value(text.trim()).ok());
+    Ok(value.with_context(|| format!("{file} has neither a JSON nor an EDN value"))?.to_string())
+}

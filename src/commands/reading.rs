@@ -1,0 +1,75 @@
+//! The options of `check` and `convert` that say how to read a file.
+
+use labrys_history::{OrderBy, Outcome, ReadOptions, is_field_name};
+
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Reading the file")]
+pub struct Reading {
+    /// Read values as [key value] pairs, as in Jepsen's independent workloads, and check each key separately [default: detected
+    /// from the values]
+    #[arg(long, hide_short_help = true)]
+    independent: bool,
+    /// Order of the events: their order in the file (record) or their times (time) [default: both, if they differ]
+    #[arg(long, value_name = "record|time", value_parser = order, hide_short_help = true)]
+    order_by: Option<OrderBy>,
+    /// Read the file's field NAME as a standard field, e.g. request.k=key or t0=start_ms; repeatable
+    #[arg(long, value_name = "NAME=FIELD", value_parser = field, hide_short_help = true)]
+    field: Vec<(String, String)>,
+    /// Declare that a field does not affect the verdict: a name, '*' for all that are not standard, F:value for the argument of the
+    /// function F, or F:result for its result; repeatable
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
+    ignore_field: Vec<String>,
+    /// Read the file's function NAME as a function of the model, e.g. fetch=read; repeatable
+    #[arg(long, value_name = "NAME=FUNCTION", value_parser = pair, hide_short_help = true)]
+    function: Vec<(String, String)>,
+    /// Read a type, status or error with exactly this TEXT as invoke, return, ok, fail (no effect), info (unknown effect), not-found or
+    /// precondition-failed; repeatable
+    #[arg(long, value_name = "TEXT=OUTCOME", value_parser = outcome, hide_short_help = true, allow_hyphen_values = true)]
+    outcome: Vec<(String, Outcome)>,
+}
+
+impl Reading {
+    /// Adds these options to `options`, overriding those that it has.
+    pub fn apply(&self, options: &mut ReadOptions) {
+        options.independent = self.independent.then_some(true).or(options.independent);
+        options.order_by = self.order_by.or(options.order_by);
+        options.fields.extend(self.field.iter().cloned());
+        options.ignore_fields.extend(self.ignore_field.iter().cloned());
+        options.functions.extend(self.function.iter().cloned());
+        options.outcomes.extend(self.outcome.iter().cloned());
+    }
+}
+
+fn order(name: &str) -> Result<OrderBy, String> {
+    OrderBy::ALL.into_iter().find(|order| order.name() == name).ok_or_else(|| "use record or time".to_owned())
+}
+
+fn pair(text: &str) -> Result<(String, String), String> {
+    let (from, to) = text
+        .rsplit_once('=')
+        .filter(|(_, to)| !to.is_empty())
+        .ok_or("write the file's name, `=`, and its meaning")?;
+    Ok((from.to_owned(), to.to_owned()))
+}
+
+fn field(text: &str) -> Result<(String, String), String> {
+    let (from, to) = pair(text)?;
+    if to.ends_with("_UNIT") {
+        return Err("replace UNIT by the unit of that time: ns, us, ms or s".to_owned());
+    }
+    let names = || labrys_history::field_names().map(|names| names[0]).collect::<Vec<_>>().join(", ");
+    if is_field_name(&to) {
+        Ok((from, to))
+    } else {
+        Err(format!("`{to}` is not a standard field. Use one of {}", names()))
+    }
+}
+
+fn outcome(text: &str) -> Result<(String, Outcome), String> {
+    let (from, to) = pair(text)?;
+    let names = || Outcome::CODES.map(|(outcome, _)| outcome.name()).join(", ");
+    Ok((
+        from,
+        Outcome::named(&to).ok_or_else(|| format!("`{to}` is not an outcome. Use one of {}", names()))?,
+    ))
+}
