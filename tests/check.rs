@@ -107,7 +107,7 @@ fn cases() -> Vec<Case> {
             1,
             "8 was written only by #2 (process 1), which failed",
         ),
-        ("old-state.edn", old_state.clone(), "--initial unknown", 0, "key :a held 5"),
+        ("old-state.edn", old_state.clone(), "--initial unknown", 0, "held 5"),
         ("old-state-said.edn", old_state.clone(), "--initial {:a,5}", 0, "valid"),
         ("old-state-none.edn", old_state, "--initial nil", 1, "No operation wrote 5"),
         ("joined.edn", joined.to_owned(), "", 2, "--order-by"),

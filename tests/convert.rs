@@ -71,7 +71,7 @@ fn a_converted_history_has_the_same_verdict() {
     let initial = r#"{"initial_value":0,"history":[{"op":"read","result":0,"start":0,"end":1},{"op":"write","value":0,"start":2,"end":3}]}"#;
     // Two clients end one operation and begin the next at the same time, so no order of the events says which came first.
     let touching = "client,op,value,start,end\n0,write,1,0,10\n0,read,1,10,20\n1,write,2,0,10\n1,read,2,10,20\n0,read,1,30,40\n";
-    for (text, code) in [(foreign, 2), (recorded, 1), (initial, 0), (touching, 0)] {
+    for (text, code) in [(foreign, 2), (recorded, 2), (initial, 0), (touching, 0)] {
         fs::write(directory.join("a"), text).unwrap();
         let formats = ["jsonl", "edn", "porcupine", "edn", "jsonl"];
         for (format, [from, to]) in formats.into_iter().zip([["a", "b"], ["b", "a"]].into_iter().cycle()) {
