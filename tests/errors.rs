@@ -146,7 +146,9 @@ fn a_history_that_is_torn_or_contradicts_itself_is_named_with_the_line() {
     };
     let torn = r#"{"index":4,"time_ns":5,"proc"#;
     // Only the last line can be torn by a crash.
-    check("end.jsonl", format!("{written}{read}{torn}")).expect_code(0).expect_words(&["end.jsonl:5"]);
+    check("end.jsonl", format!("{written}{read}{torn}"))
+        .expect_code(common::UNKNOWN)
+        .expect_words(&["end.jsonl:5"]);
     for (name, text, words) in [
         ("inside.jsonl", format!("{written}{torn}\n{read}"), ["inside.jsonl:3", ""]),
         (

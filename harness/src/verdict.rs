@@ -70,8 +70,6 @@ mod tests {
     use super::*;
     use crate::config::TestOptions;
 
-    const TIME_LIMIT_NS: u64 = 2_000_000_000;
-
     /// Returns the verdict on a run of a workload against an in-memory map with this bug.
     fn verdict(name: &str, breakage: Breakage) -> Verdict {
         run(name, breakage, |_| false).0
@@ -96,9 +94,9 @@ mod tests {
         let mut events =
             simulation.run(phases(std::iter::once(generator).chain(final_generator).collect())).events;
         // As in a real run, the final reads follow the recovery.
-        let final_reads = events.partition_point(|event| event.time_ns < TIME_LIMIT_NS);
+        let final_reads = events.iter().rposition(|event| &*event.f != "read").expect("an update") + 1;
         for (position, f, value) in
-            [(events.len(), "run-ended", "nil"), (final_reads, "recovery", "{:recovered true}")]
+            [(events.len(), "run-ended", "nil"), (final_reads, "recovery", r#"{:recovered true, :what ""}"#)]
         {
             let (time_ns, value) = (events[position - 1].time_ns, read_value(value).expect("EDN"));
             events.insert(position, Event::new(0, time_ns, Process::observer(), EventKind::Info, f, value));

@@ -52,7 +52,7 @@ pub(crate) fn wrapper(text: &[u8]) -> Option<Wrapper<'_>> {
     if !text.trim_ascii_start().starts_with(b"{") {
         return None;
     }
-    let object = Object::first_in(text);
+    let object = Some(Object::first_in(text)).filter(|object| object.format() != Format::JsonLines)?;
     let is_array_of_objects =
         |json: &str| json.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('{'));
     let (arrays, fields): (Vec<_>, Vec<_>) =

@@ -100,6 +100,18 @@ pub(crate) fn have_keys_in_values(events: &[Event]) -> bool {
     are_pairs && is_evident
 }
 
+/// Returns whether this is a log of Porcupine's key-value example, in which every key initially holds the empty string.
+pub(crate) fn is_porcupine_kv_log(events: &[Event]) -> bool {
+    let fits = |event: &Event| {
+        let has_value = event.kind == EventKind::Ok || &*event.f != "get";
+        event.key.is_some()
+            && matches!(&*event.f, "get" | "put" | "append")
+            && (!has_value || matches!(event.value, Value::String(_)))
+    };
+    events.iter().all(fits)
+        && events.iter().any(|event| &*event.f == "get" && event.value.as_text() == Some(""))
+}
+
 /// Moves the key out of the value `[key value]`, or `[key expected new]` for a `cas`. A completion may lack the key.
 pub(crate) fn split_key(event: &mut Event) -> Result<(), String> {
     let (key, value) = match event.value.as_sequence() {
@@ -191,6 +203,10 @@ pub(crate) fn apply_outcomes(events: &mut [Event], options: &ReadOptions) {
             event.add_extra(FOUND, Value::Bool(false));
         } else if outcome.is_observation() && error.as_text() != Some(outcome.name()) {
             fail(event, outcome);
+        } else if !outcome.is_observation() && error.as_text().and_then(Outcome::named).is_some() {
+            // The user says that this error reveals nothing.
+            event.kind = outcome.kind();
+            event.details = Details::new(None, event.extra().to_vec());
         } else {
             event.kind = outcome.kind();
         }
@@ -263,24 +279,21 @@ fn match_completion(
         (f, result)
             if is_update(f) || f == "remove" && (invocation.key.is_some() || !invocation.value.is_nil()) =>
         {
-            return Err(unused_result(f, &invocation.value, result));
+            return Err(unused_result(f, result, options));
         }
         _ => {}
     }
     Ok(())
 }
 
-fn unused_result(f: &str, invoked: &Value, result: &Value) -> String {
+pub(crate) fn unused_result(f: &str, result: &Value, options: &ReadOptions) -> String {
     let mut remedy =
         format!("If the result does not matter, add {}", argument("ignore-field", &format!("{f}:result")));
     if matches!(f, "add" | "increment" | "decrement") && result.as_int().is_some() {
-        remedy += &format!(". If it is the counter's new value, add --function {f}={f}-and-get");
+        let name = options.functions.iter().find(|(_, to)| *to == f).map_or(f, |(from, _)| from);
+        remedy += &format!(". If it is the counter's new value, use --function {name}={f}-and-get");
     }
-    format!(
-        "{f} of {} completed with {}, which no built-in model would check. {remedy}",
-        visible(invoked),
-        visible(result)
-    )
+    format!("{f} completed with {}, which no built-in model would check. {remedy}", visible(result))
 }
 
 /// Checks that a committed transaction has all the micro-operations that it was invoked with, in order. It may have more.

@@ -104,7 +104,8 @@ pub enum ReadError {
     /// The file has fields or outcomes whose meaning is unknown. `options` is a proposal for the user to review.
     #[error(
         "{location}: expected standard fields and outcomes, found others. Labrys does not guess what they mean.\n\
-         Review these options, correct them, and add them (see `labrys check --help`; UNIT is ns, us, ms or s):\n  {}",
+         Review these options, correct them, and add them (see `labrys check --help`; UNIT is ns, us, ms or s):\n  {}\n\
+         Ignoring a field that changes what an operation does, such as a condition or a version, can hide a violation",
         options.join(" ")
     )]
     Unmapped { location: Location, options: Vec<String> },
@@ -412,6 +413,9 @@ impl<'a> Reader<'a> {
         self.source.untimed = self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
         let lacks_invocations = normalize::add_invocations(&mut self.raw);
         self.source.lacks_real_time |= lacks_invocations;
+        if format == Format::Edn && !self.is_verbatim && normalize::is_porcupine_kv_log(&self.raw.events) {
+            self.source.initial.get_or_insert_with(|| "".into());
+        }
         self.split_keys(format)?;
         let order_by = if are_intervals
             || lacks_invocations
@@ -507,6 +511,10 @@ impl<'a> Reader<'a> {
 
     fn sort_by_time(&mut self) -> Result<OrderBy, Diagnostic> {
         let order_by = self.raw.sort_by_time()?;
+        if let [first, .., last] = &self.raw.events[..] {
+            self.source.lacks_real_time |= first.time_ns == last.time_ns
+                && self.raw.events.iter().any(|event| event.process != first.process);
+        }
         if !self.source.lacks_real_time && self.raw.has_coarse_clock() {
             let assumption = "operations that touch in time are concurrent. The clock is so coarse that many do, which can hide violations";
             self.source.assumptions.push(assumption.to_owned());

@@ -85,6 +85,29 @@ pub(crate) fn has_unit(value: &Value) -> bool {
         || value.as_text().is_some_and(|text| text.parse::<f64>().is_err())
 }
 
+/// Fails if the order of `times` is probably not the order in which they were taken.
+pub(crate) fn check_comparable(times: impl Iterator<Item = Time> + Clone) -> Result<(), &'static str> {
+    const HOUR_NS: f64 = 3.6e12;
+    let numbers = || times.clone().map(Time::number);
+    // The unit in which a number is a Unix time between 2008 and 2049.
+    let unit = |number: f64| {
+        [1.0, 1e3, 1e6, 1e9].into_iter().position(|second| (1.2e9..2.5e9).contains(&(number / second)))
+    };
+    let first = numbers().next().and_then(unit);
+    if numbers().all(|number| unit(number).is_some()) && numbers().any(|number| unit(number) != first) {
+        return Err("expected all times in one unit, found Unix times in several. Convert them to one");
+    }
+    let has_hours = |hours: std::ops::Range<f64>| numbers().any(|number| hours.contains(&(number / HOUR_NS)));
+    if has_hours(0.0..6.0)
+        && has_hours(18.0..24.0)
+        && !has_hours(6.0..18.0)
+        && !has_hours(24.0..f64::INFINITY)
+    {
+        return Err("expected dates, because these times of day seem to cross midnight");
+    }
+    Ok(())
+}
+
 /// How many nanoseconds one of a file's unit is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Scale {

@@ -6,7 +6,7 @@
 //! | `enqueue v` | `fail` | nothing: it did not happen |
 //! | `enqueue v` | `info` | `v` may be in it from some later time on |
 //! | `dequeue` | `ok v` | `v` came out, and is in it once less |
-//! | `dequeue` | `ok nil`; `fail` with the error `empty` | nothing was in it |
+//! | `dequeue` | `ok nil`; `fail` with the error `empty` or `not-found` | nothing was in it |
 //! | `dequeue` | `fail` otherwise | nothing: it did not happen |
 //! | `dequeue` | `info`, whatever it carries | at some later time what was next may have come out, and nobody saw it |
 //!
@@ -88,7 +88,9 @@ fn remove_meaning(operation: &Operation) -> Meaning<ContainerCall> {
     match operation.completion() {
         Completion::Ok { value: Value::Nil, .. } => Meaning::Completed(ContainerCall::Empty),
         Completion::Ok { value, .. } => Meaning::Completed(ContainerCall::Remove(value.clone())),
-        Completion::Fail { error, .. } if shape::is_text(error, EMPTY) => {
+        Completion::Fail { error, .. }
+            if shape::is_text(error, EMPTY) || shape::is_text(error, shape::NOT_FOUND) =>
+        {
             Meaning::Completed(ContainerCall::Empty)
         }
         Completion::Fail { .. } => Meaning::Nothing,

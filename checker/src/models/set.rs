@@ -7,12 +7,12 @@
 //! | `add v` | `ok false`, `fail` with the error `present` | `v` was in it |
 //! | `remove v` | `ok` | `v` is not in it from then on, whether it was before or not |
 //! | `remove v` | `ok true` | `v` was in it, and is not from then on |
-//! | `remove v` | `ok false`, `fail` with the error `absent` | `v` was not in it |
+//! | `remove v` | `ok false`, `fail` with the error `absent` or `not-found` | `v` was not in it |
 //! | `add v`, `remove v` | `fail` otherwise | nothing: it did not happen |
 //! | `add v`, `remove v` | `info` | the same as `ok`, from some later time on, or nothing |
 //! | `contains v` | `ok true`, `ok false`, or `ok [v true]`, `ok [v false]` | whether `v` was in it |
 //! | `read` | `ok` with a set, vector or list | exactly these were in it; one that is listed twice makes the answer wrong |
-//! | `contains v`, `read` | `ok nil` | the same as false, or an empty set |
+//! | `contains v`, `read` | `ok nil`, `not-found` | the same as false, or an empty set |
 //! | `contains v`, `read` | `fail`, `info` | nothing: nobody saw an answer |
 //!
 //! The initial members are a set, vector or list; none unless given.
@@ -148,7 +148,10 @@ impl Set {
     fn update(&self, operation: &Operation, is_added: bool, unchanged: &str) -> Meaning<SetCall> {
         let member = self.member(operation.value());
         match operation.completion() {
-            Completion::Fail { error, .. } if shape::is_text(error, unchanged) => {
+            Completion::Fail { error, .. }
+                if shape::is_text(error, unchanged)
+                    || !is_added && shape::is_text(error, shape::NOT_FOUND) =>
+            {
                 Meaning::Completed(SetCall::Contains(member, is_added))
             }
             Completion::Ok { value: Value::Bool(is_changed), .. }
@@ -169,7 +172,11 @@ impl Set {
     }
 
     fn contains_meaning(&self, operation: &Operation) -> Result<Meaning<SetCall>, ModelError> {
-        let Completion::Ok { value, .. } = operation.completion() else { return Ok(Meaning::Nothing) };
+        let value = match operation.completion() {
+            Completion::Ok { value, .. } => value,
+            Completion::Fail { error, .. } if shape::is_text(error, shape::NOT_FOUND) => &Value::Nil,
+            _ => return Ok(Meaning::Nothing),
+        };
         let answer = match value.as_sequence() {
             Some([member, answer]) if *member == *operation.value() => answer,
             _ => value,

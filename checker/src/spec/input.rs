@@ -1,6 +1,6 @@
 //! Refuses histories with parts that the chosen model would silently ignore. The readers do the same for what no model reads. O(n).
 
-use labrys_history::{Completion, History, Operation, Value, is_read};
+use labrys_history::{Completion, History, Operation, Outcome, Process, Value, is_read};
 
 use super::question::Question;
 use super::{CheckSpec, usage};
@@ -23,6 +23,11 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, question: &Question)
     }
     if question.is_run || question.model == "kafka" {
         return Ok(());
+    }
+    if spec.availability.max_recovery_ms.is_some() && history.named(Process::NEMESIS).next().is_none() {
+        return usage(
+            "--max-recovery does nothing: the history has no faults. Remove it, or use --max-outage",
+        );
     }
     let operations = history.operations();
     let keyed = operations.iter().find(|operation| operation.key().is_some());
@@ -55,9 +60,22 @@ fn missing_key(
 
 fn ignored_part(operation: &Operation<'_>, question: &Question) -> Option<String> {
     let (f, argument, model) = (operation.f(), operation.value(), &question.model);
-    let Completion::Ok { value: result, .. } = operation.completion() else { return None };
+    let result = match operation.completion() {
+        Completion::Ok { value, .. } => value,
+        Completion::Fail { error: Some(error), .. }
+            if f == "txn" && error.as_text() == Some(Outcome::NotFound.name()) =>
+        {
+            return Some("this transaction failed with not-found, which does not say which key was absent. Record a read of null, or add --outcome not-found=fail".to_owned());
+        }
+        _ => return None,
+    };
     let is_key = question.is_map() && operation.key().is_none_or(|key| key == argument);
-    if is_read(f) && !argument.is_nil() && argument != result && !is_key && model != "bank" {
+    if (is_read(f) || matches!(f, "dequeue" | "pop" | "remove-min"))
+        && !argument.is_nil()
+        && argument != result
+        && !is_key
+        && model != "bank"
+    {
         return Some(format!(
             "this {f} has an argument, which the model {model} would ignore. If it is the key, use --model kv. If it does not matter, add --ignore-field {f}:value"
         ));

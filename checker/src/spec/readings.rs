@@ -70,7 +70,7 @@ impl Readings<'_> {
         let mut initial = self.question.initial(history, spec.initial.as_deref())?;
         let first = self.check(&spec, &initial);
         let may_be_loose = |spec: &CheckSpec| {
-            spec.compare.is_none() && !self.question.is_run && rewrite::has_similar_values(history)
+            spec.compare.is_none() && !self.question.is_run && rewrite::has_similar_values(history, &initial)
         };
         self.verdicts.push(match first {
             Err(CheckError::Model(error)) if may_be_loose(&spec) => {
@@ -130,6 +130,9 @@ impl Readings<'_> {
         let initial = match initial {
             Initial::ByKey(_) | Initial::Value(Value::Map(_)) => {
                 &self.question.initial(&history, spec.initial.as_deref())?
+            }
+            Initial::Value(value) if spec.compare == Some(Compare::Loose) => {
+                &Initial::Value(rewrite::loosen(value, rewrite::has_numbers(&history)))
             }
             initial => initial,
         };

@@ -4,6 +4,8 @@ use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read};
 use rustc_hash::FxHashSet;
 
 use super::question::{Question, keys_in_argument};
+use crate::linearizable::Initial;
+use crate::models::elements;
 
 fn client_events(history: &History) -> impl Iterator<Item = &Event> {
     history.events().iter().filter(|event| event.process.is_client())
@@ -86,7 +88,7 @@ pub(super) fn has_similar_keys(history: &History, question: &Question) -> bool {
 }
 
 /// Returns whether the history spells one value in two ways.
-pub(super) fn has_similar_values(history: &History) -> bool {
+pub(super) fn has_similar_values(history: &History, initial: &Initial) -> bool {
     fn collect<'v>(value: &'v Value, scalars: &mut FxHashSet<&'v Value>) {
         match value {
             Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => {
@@ -97,10 +99,11 @@ pub(super) fn has_similar_values(history: &History) -> bool {
     }
     let mut scalars = FxHashSet::from_iter([&Value::Nil]);
     client_events(history).for_each(|event| collect(&event.value, &mut scalars));
-    // An empty string that is written is a value, not a way to spell nil.
+    // An empty string that is written, or is the initial value, is a value, not a way to spell nil.
     let empty = Value::from("");
-    if client_events(history)
-        .any(|event| event.kind == EventKind::Invoke && !is_read(&event.f) && event.value == empty)
+    if initial.values().contains(&&empty)
+        || client_events(history)
+            .any(|event| event.kind == EventKind::Invoke && !is_read(&event.f) && event.value == empty)
     {
         scalars.retain(|value| **value != empty);
     }
@@ -110,31 +113,44 @@ pub(super) fn has_similar_values(history: &History) -> bool {
 fn appends_numbers_to_text(history: &History) -> bool {
     client_events(history).any(|event| &*event.f == "append" && matches!(event.value, Value::Int(_)))
         && client_events(history).any(|event| {
-            is_read(&event.f) && event.kind == EventKind::Ok && matches!(event.value, Value::String(_))
+            is_read(&event.f)
+                && event.kind == EventKind::Ok
+                && matches!(event.value, Value::String(_) | Value::Int(_))
         })
+}
+
+/// Replaces the scalars in `value` by their canonical forms. Digits stay text unless `has_numbers`.
+pub(super) fn loosen(value: &Value, has_numbers: bool) -> Value {
+    let all = |elements: &[Value]| elements.iter().map(|element| loosen(element, has_numbers)).collect();
+    match value {
+        Value::Vector(elements) | Value::List(elements) => Value::Vector(all(elements)),
+        Value::Set(elements) => Value::Set(all(elements)),
+        _ => canonical(value)
+            .filter(|form| has_numbers || form.is_nil() || form.as_text().is_some())
+            .unwrap_or_else(|| value.clone()),
+    }
+}
+
+/// Returns whether some key or value is or contains an integer.
+pub(super) fn has_numbers(history: &History) -> bool {
+    fn has_number(value: &Value) -> bool {
+        matches!(value, Value::Int(_) | Value::BigInt(_))
+            || elements(value).is_some_and(|elements| elements.iter().any(has_number))
+    }
+    client_events(history).any(|event| has_number(&event.value) || event.key.as_ref().is_some_and(has_number))
 }
 
 /// Returns the history with all keys and values in their canonical form.
 pub(super) fn loosened(history: &History) -> History {
-    fn loosen(value: &Value) -> Value {
-        match value {
-            Value::Vector(elements) | Value::List(elements) => {
-                Value::Vector(elements.iter().map(loosen).collect())
-            }
-            Value::Set(elements) => Value::Set(elements.iter().map(loosen).collect()),
-            _ => canonical(value).unwrap_or_else(|| value.clone()),
-        }
-    }
     // What is appended to a text must stay text, even if it consists of digits.
-    let is_text = appends_numbers_to_text(history)
-        || client_events(history).any(|event| &*event.f == "append" && event.value.as_text().is_some())
-            && !client_events(history).any(|event| event.value.as_sequence().is_some());
+    let is_text = client_events(history).any(|event| &*event.f == "append")
+        && !client_events(history).any(|event| event.value.as_sequence().is_some());
+    let has_numbers = has_numbers(history);
     rewritten(history, |event| {
-        event.key = event.key.as_ref().map(loosen);
+        event.key = event.key.as_ref().map(|key| loosen(key, has_numbers));
         event.value = match &event.value {
             Value::Int(number) if is_text => number.to_string().into(),
-            Value::String(text) if is_text && !text.is_empty() => event.value.clone(),
-            value => loosen(value),
+            value => loosen(value, has_numbers && !is_text),
         };
     })
 }

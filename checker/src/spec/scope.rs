@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use labrys_history::{Completion, History, Process, code, is_read};
+use labrys_history::{Completion, FOUND, History, Operation, Process, code, is_read};
 
 use super::question::{Property, Question};
 use super::{CheckSpec, Compare, NilRead};
@@ -131,20 +131,26 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
     };
     gaps.extend(
         count("partitions-not-checked")
-            .map(|keys| format!("{keys} more keys, after the first violation (--all)")),
+            .map(|keys| format!("further keys, after the first violation: {keys} (--all)")),
     );
     gaps.extend(
         count("never-read")
-            .map(|elements| format!("{elements} elements, which no later read could have returned")),
+            .map(|elements| format!("elements that no later read could have returned: {elements}")),
     );
     gaps.extend(count("stale").map(|elements| {
         format!(
-            "how soon elements appear: {elements} were missing from reads at first (--model set forbids that)"
+            "how soon elements appear: reads missed {elements} of them at first (--model set forbids that)"
         )
     }));
     gaps.extend(count("dequeues-of-unknown-outcome").map(|dequeues| {
-        format!("up to {dequeues} missing values, which dequeues of unknown outcome may have removed")
+        format!("missing values that dequeues of unknown outcome may have removed: up to {dequeues}")
     }));
+    gaps.extend(
+        count("duplicated")
+            .filter(|_| model == "total-queue")
+            .map(|values| format!("duplicate deliveries, which this model allows: {values}")),
+    );
+    gaps.extend(metadata(history, spec).filter(|_| !question.is_run));
     if model == "bank" {
         gaps.push("the effect of each transfer on later reads (--model accounts)".to_owned());
     }
@@ -159,6 +165,20 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
         gaps.extend(unobserved(history, question));
     }
     gaps
+}
+
+/// Names the further fields of Jepsen's formats, which are metadata by definition.
+fn metadata(history: &History, spec: &CheckSpec) -> Option<String> {
+    let clients = history.events().iter().filter(|event| event.process.is_client());
+    let names: BTreeSet<&str> = clients.flat_map(|event| event.extra()).map(|(name, _)| &**name).collect();
+    let is_new = |name: &&str| {
+        !["node", FOUND, "original-time", "transaction-order"].contains(name)
+            && !spec.read.ignore_fields.contains(*name)
+    };
+    let names: Vec<&str> = names.into_iter().filter(is_new).collect();
+    let are_unread = !spec.read.keep_fields && !spec.read.ignore_fields.contains("*");
+    (are_unread && !names.is_empty())
+        .then(|| format!("fields that are metadata in Jepsen's formats: {}", names.join(", ")))
 }
 
 fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {

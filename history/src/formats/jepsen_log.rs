@@ -107,6 +107,14 @@ impl<'a> Log<'a> {
         };
         let before_value = parser.offset();
         let (value, error) = match part(&mut parser, "a value") {
+            // Text without quotes reaches to the next tab.
+            Ok((start, _))
+                if line[..start].ends_with('\t')
+                    && !line[parser.offset()..].split('\t').next().unwrap_or_default().trim().is_empty() =>
+            {
+                let end = line[start..].find('\t').map_or(line.len(), |length| start + length);
+                (Value::string(line[start..end].trim_end()), rest_of_line(line, end))
+            }
             Ok((_, value)) => (value, rest_of_line(line, parser.offset())),
             Err(_) if !process.is_client() => (rest_of_line(line, before_value).unwrap_or_default(), None),
             Err(error) => return Err(error),

@@ -1,11 +1,11 @@
 //! Turns the standard fields of a record into an event or an operation.
 
-use super::{Content, Interpreter, Interval, Record, Role, proposal};
+use super::{Content, Field, Interpreter, Interval, Record, Role, proposal};
 use crate::diagnostic::visible;
 use crate::event::{process, unsigned};
 use crate::foreign::ForeignEvent;
 use crate::functions::{argument_of, mapped, only_returns, standard, stores_argument};
-use crate::normalize::NODE;
+use crate::normalize::{NODE, unused_result};
 use crate::options::argument;
 use crate::times::{self, Time};
 use crate::{EventKind, Outcome, ReadOptions, Text, Value, code, is_read};
@@ -25,6 +25,9 @@ impl Interpreter {
         let states_outcome =
             [Role::Type, Role::Status, Role::Ok].iter().any(|role| record.get(*role).is_some());
         let f = self.function(&mut record, options);
+        if is_operation {
+            self.find_ambiguous_nulls(&mut record, f.as_deref().unwrap_or_default(), options);
+        }
         let Some((outcome, error)) = self.outcome(&mut record, f.as_deref().unwrap_or_default(), options)?
         else {
             return Ok(None);
@@ -43,7 +46,7 @@ impl Interpreter {
         }
         let f = event.f.clone().unwrap_or_default();
         let argument = record.take_argument(&f);
-        let result = record.take_result(&f, &mut event)?;
+        let result = record.take_result(&f, argument.as_ref(), &mut event, options)?;
         event.extra.extend(record.take(Role::Node).map(|node| (NODE.into(), node)));
         event.extra.extend(std::mem::take(&mut record.extra).into_iter().chain(kept.iter().cloned()));
         let content = if is_operation {
@@ -71,6 +74,40 @@ impl Interpreter {
         let unused = record.standard.into_iter().flatten().filter(|(_, _, value)| !value.is_nil());
         unused.for_each(|(name, ..)| self.propose(proposal::ignoring(&name)));
         Ok(Some(content))
+    }
+
+    /// Proposes options for a null that means something, as the other records show: a status beside others that say `ok`, or the
+    /// `expected` of a write beside records without that field.
+    fn find_ambiguous_nulls(&mut self, record: &mut Record, f: &str, options: &ReadOptions) {
+        let status = record.get(Role::Status);
+        let is_blank = (record.has_null_status || status.is_some_and(|status| status.as_text() == Some("")))
+            && [Role::Error, Role::Ok, Role::Unknown]
+                .iter()
+                .all(|role| record.get(*role).is_none_or(|value| value.as_text() == Some("")))
+            && [Role::End, Role::Duration].iter().any(|role| record.get(*role).is_some());
+        self.seen.ok_status |= status.is_some_and(|status| options.outcome(status) == Some(Outcome::Ok));
+        match options.outcomes.get("").filter(|_| is_blank) {
+            Some(outcome) => {
+                record.standard[Role::Status as usize] = Some((
+                    "status".into(),
+                    Field { role: Role::Status, unit_ns: None },
+                    outcome.name().into(),
+                ))
+            }
+            None => self.seen.blank_status |= is_blank,
+        }
+        if self.seen.ok_status && self.seen.blank_status {
+            self.propose(proposal::for_outcome(&"".into(), f));
+        }
+        match &record.standard[Role::Expected as usize] {
+            Some((name, _, Value::Nil)) if matches!(f, "put" | "write") => {
+                self.seen.null_expected = Some(name.clone())
+            }
+            field => self.seen.no_expected |= field.is_none(),
+        }
+        if let Some(name) = self.seen.null_expected.clone().filter(|_| self.seen.no_expected) {
+            self.propose(proposal::ignoring(&name));
+        }
     }
 
     /// Returns the function under the name that models use.
@@ -104,16 +141,29 @@ impl Interpreter {
         };
         let status = status.filter(|status| status.as_text() != Some(""));
         let error = error.filter(|error| is_set(error) && options.outcome(error) != Some(Outcome::Ok));
-        let not_ok = record.take_flag(Role::Ok)?.filter(|ok| !ok).map(Value::Bool);
+        let ok = record.take_flag(Role::Ok)?;
+        let not_ok = ok.filter(|ok| !ok).map(Value::Bool);
         let is_unknown = record.take_flag(Role::Unknown)? == Some(true);
         if let Some(kind) = kind.as_ref().filter(|kind| options.outcome(kind).is_none()) {
             let is_function = f.is_empty() && standard(&code(kind)).is_some();
             let as_function = argument("field", &format!("{}=f", type_name.unwrap_or_default()));
-            self.propose(if is_function { as_function } else { proposal::for_outcome(kind) });
+            self.propose(if is_function { as_function } else { proposal::for_outcome(kind, f) });
             return Ok(None);
         }
         let [of_kind, of_status, of_error] =
             [&kind, &status, &error].map(|value| value.as_ref().and_then(|value| options.outcome(value)));
+        let says_ok = ok == Some(true) || [of_kind, of_status].contains(&Some(Outcome::Ok));
+        let is_denied = |error: &&Value| {
+            matches!(of_error, Some(Outcome::Fail | Outcome::Info))
+                && !options.outcomes.contains_key(&code(error))
+        };
+        if let Some(error) = error.as_ref().filter(|_| says_ok && !is_unknown).filter(is_denied) {
+            let option = argument("outcome", &format!("{}=info", code(error)));
+            return Err(format!(
+                "expected no error in a record that reports success, found {}. If the error is right, add {option}",
+                visible(error)
+            ));
+        }
         let is_failure = |outcome: &Outcome| !matches!(outcome, Outcome::Ok | Outcome::Return);
         let failed_status = status.as_ref().filter(|_| of_status.is_none_or(|outcome| is_failure(&outcome)));
         let outcome = match of_kind.filter(is_failure).or(of_status.filter(is_failure)) {
@@ -127,7 +177,7 @@ impl Interpreter {
                 Some(reason) => {
                     let of_flag = || not_ok.as_ref().and_then(|flag| options.outcome(flag));
                     let Some(outcome) = of_error.or_else(of_flag) else {
-                        self.propose(proposal::for_outcome(reason));
+                        self.propose(proposal::for_outcome(reason, f));
                         return Ok(None);
                     };
                     outcome
@@ -253,13 +303,36 @@ impl Record {
     }
 
     /// Returns the result. `"found": false` makes the operation an observation of absence, whatever zero value accompanies it.
-    fn take_result(&mut self, f: &str, event: &mut ForeignEvent) -> Result<Option<Value>, String> {
-        let result = self.take(Role::Result);
-        if !is_read(f) {
-            return Ok(result);
-        }
-        if self.take_flag(Role::Found)? == Some(false) && event.kind == Some(EventKind::Ok) {
-            (event.kind, event.error) = (Some(EventKind::Fail), Some(Outcome::NotFound.name().into()));
+    fn take_result(
+        &mut self,
+        f: &str,
+        argument: Option<&Value>,
+        event: &mut ForeignEvent,
+        options: &ReadOptions,
+    ) -> Result<Option<Value>, String> {
+        let is_ok = event.kind == Some(EventKind::Ok);
+        let found = if is_read(f) || f == "contains" { self.take_flag(Role::Found)? } else { None };
+        let result = self.take(Role::Result).or(found.filter(|_| f == "contains").map(Value::Bool));
+        let is_used = || options.keep_fields || options.ignore_fields.contains(&format!("{f}:result"));
+        let is_counted = matches!(f, "add" | "increment" | "decrement")
+            || f == "remove" && argument.is_some_and(|member| !member.is_nil());
+        match &result {
+            _ if !is_ok => {}
+            // A count could equal the argument, and would then pass as its echo.
+            Some(count) if is_counted && count.as_int().is_some() && !is_used() => {
+                return Err(unused_result(f, count, options));
+            }
+            None if f == "contains" && self.get(Role::Start).is_some() => {
+                return Err("expected the `result` of this contains: true or false".to_owned());
+            }
+            _ if f == "contains" => {}
+            _ if found == Some(false) => {
+                (event.kind, event.error) = (Some(EventKind::Fail), Some(Outcome::NotFound.name().into()))
+            }
+            _ if found == Some(true) && result.iter().chain(argument).all(Value::is_nil) => {
+                return Err(format!("expected the value that this {f} found, in `result`"));
+            }
+            _ => {}
         }
         Ok(result)
     }

@@ -6,7 +6,7 @@ use crate::diagnostic::Diagnostic;
 use crate::event::MISSING;
 use crate::foreign::ForeignEvent;
 use crate::order::RawEvents;
-use crate::times::{Scale, Time};
+use crate::times::{Scale, Time, check_comparable};
 use crate::{Details, Event, EventKind, Process, Value};
 
 /// An operation with its start and end.
@@ -41,7 +41,10 @@ pub(crate) fn to_events(
             "expected the time at which the operation ended, in `end` or `duration`",
         ));
     }
-    let scale = Scale::of(operations.iter().flat_map(|(_, one)| [Some(one.start), one.end]).flatten());
+    let times = operations.iter().flat_map(|(_, one)| [Some(one.start), one.end]).flatten();
+    check_comparable(times.clone())
+        .map_err(|message| Diagnostic::new(operations.first().map_or(0, |(offset, _)| *offset), message))?;
+    let scale = Scale::of(times);
     let mut timed: Vec<_> = operations
         .into_iter()
         .map(|(offset, one)| (scale.ns(one.start), one.end.map(|end| scale.ns(end)), offset, one))

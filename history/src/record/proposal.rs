@@ -4,7 +4,7 @@
 
 use super::field::{Field, Role, split_unit};
 use crate::options::{argument, code, is_same_name};
-use crate::{Outcome, Value};
+use crate::{Outcome, Value, is_read};
 
 /// Names that often have a role.
 const HINTS: [(Role, &str); 13] = [
@@ -13,7 +13,7 @@ const HINTS: [(Role, &str); 13] = [
     (Role::F, "cmd command action verb name kind"),
     (Role::Key, "k object path queue topic lock"),
     (Role::Value, "val v arg args input data payload item message"),
-    (Role::Result, "output response returned ret got observed reply"),
+    (Role::Result, "output response returned ret got observed reply res body"),
     (Role::Expected, "old expect"),
     (Role::Status, "code status_code state"),
     (Role::Time, "t ts at"),
@@ -51,13 +51,15 @@ pub(crate) fn ignoring(name: &str) -> String {
 }
 
 /// Proposes how to map a type, status or error. In doubt that is `info`, which never causes a false violation.
-pub(super) fn for_outcome(value: &Value) -> String {
+pub(super) fn for_outcome(value: &Value, f: &str) -> String {
     let text = code(value);
     let has = |words: &str| {
         words.split(' ').any(|word| text.to_lowercase().replace([' ', '_', '-'], "").contains(word))
     };
     let outcome = match () {
-        () if has("notfound nosuch notexist") => Outcome::NotFound,
+        () if has("notfound nosuch notexist") || is_read(f) && has("nil missing absent false") => {
+            Outcome::NotFound
+        }
         () if has("start begin request invo") => Outcome::Invoke,
         () if has("finish response complete done") => Outcome::Return,
         () => Outcome::Info,

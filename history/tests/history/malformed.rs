@@ -103,7 +103,7 @@ VALID⏎VALID => 2:1 process 0 invokes `abc` while its `abc` of event 0 is still
 [{"Call":1,"Return": => 1:21 expected the rest of a value, found the end of the file
 VALID => 1:1 expected the function of the operation
 [{"ClientId":0,"Input":{"Op":"put","Key":"x","Foo":7},"Call":0,"Output":{"Value":""},"Return":0}] => 1:* --ignore-field Input.Foo
-[{"ClientId":0,"Input":{"Op":1,"Key":"x","Value":"8"},"Call":1,"Output":{"Value":"7"},"Return":1}] => 1:2 put of "8" completed with "7"
+[{"ClientId":0,"Input":{"Op":1,"Key":"x","Value":"8"},"Call":1,"Output":{"Value":"7"},"Return":1}] => 1:2 put completed with "7"
 {"ClientId":0,"Input":{"Type":"txn","Range":null,"Txn":{"Conditions":[{"Key":"x","ExpectedRevision":4}],"OperationsOnSuccess":[{"Type":"put-operation","Put":{"Key":"x","Value":{"Value":"1"},"LeaseID":7},"Delete":{"Key":""}}],"OperationsOnFailure":[{"Type":"delete-operation","Put":{"Key":""},"Delete":{"Key":"x"}}]}},"Call":0,"Output":{"Error":"timeout"},"Return":5} => 1:1 expected a transaction that writes in one of its branches
 "#,
     ),

@@ -72,7 +72,8 @@ fn every_history_is_read_whole_and_is_the_same_after_both_of_our_formats() {
         assert_eq!(counted_by_reader(&report.history), counted_by_words(&text, mark), "{file}");
         let events = report.history.events();
         for written in [json_lines(events), edn(events)] {
-            let again = read_bytes(&written, &path, &ReadOptions::default()).unwrap();
+            let options = ReadOptions { ignore_fields: ["*".to_owned()].into(), ..ReadOptions::default() };
+            let again = read_bytes(&written, &path, &options).unwrap();
             assert_eq!(again.history.events(), events, "{file}");
         }
         read_in_all[number] += 1;

@@ -263,7 +263,12 @@ const SARIF: &[(&str, &[&str], &[&str])] = &[
     ("tool", &["driver"], &[]),
     ("driver", &["name"], &["version", "rules"]),
     ("rules", &["id"], &["shortDescription", "fullDescription", "help"]),
-    ("invocations", &["executionSuccessful"], &["toolExecutionNotifications"]),
+    (
+        "invocations",
+        &["executionSuccessful"],
+        &["toolExecutionNotifications", "toolConfigurationNotifications"],
+    ),
+    ("toolConfigurationNotifications", &["message"], &["level"]),
     ("toolExecutionNotifications", &["message"], &["level"]),
     // Locations are required by GitHub.
     ("results", &["message", "locations"], &["ruleId", "level"]),
@@ -290,7 +295,7 @@ fn assert_matches_schema(name: &str, value: &Value) {
         }
         Value::Array(elements) => elements.iter().for_each(|element| assert_matches_schema(name, element)),
         Value::String(text) => match name {
-            "level" => assert!(["error", "warning"].contains(&text.as_str())),
+            "level" => assert!(["error", "warning", "note"].contains(&text.as_str())),
             "uri" => {
                 assert!(text.chars().all(|c| c.is_ascii_alphanumeric() || "/-._~%:".contains(c)), "{text}")
             }

@@ -5,6 +5,7 @@
 //! examples apply:
 //!
 //! - With a key, `Op` 0 is get, 1 is put and 2 is append. Without one, `true` is a read and `false` a write.
+//! - With `Arg1` and `Arg2`, `Op` 0 is read, 1 is write and 2 is cas.
 //! - Go's zero value in a read's input or in an update's output means nothing. With a key, `""` means that it is absent.
 //! - `Unknown: true` marks an unknown outcome.
 
@@ -140,8 +141,35 @@ impl Operation {
         }
     }
 
+    /// Translates the types of Porcupine's example for etcd, `{Op, Arg1, Arg2}` and `{Ok, Exists, Value, Unknown}`, to standard fields.
+    fn as_cas_register(&self) -> Option<(Value, Value)> {
+        let has_length =
+            |payload: &Value, length| matches!(payload, Value::Map(entries) if entries.len() == length);
+        let [op, first, second] = ["op", "arg1", "arg2"].map(|name| field(&self.input, name).cloned());
+        let [ok, exists, value, unknown] =
+            ["ok", "exists", "value", "unknown"].map(|name| field(&self.output, name).cloned());
+        let (input, output) = match op?
+            .as_int()
+            .filter(|_| has_length(&self.input, 3) && has_length(&self.output, 4))?
+        {
+            0 => (vec![("op", "read".into())], vec![("found", exists?), ("value", value?)]),
+            1 => (vec![("op", "write".into()), ("value", first?)], Vec::new()),
+            2 => (
+                vec![("op", "cas".into()), ("value", Value::vector([first?, second?]))],
+                vec![("status", if ok? == Value::Bool(true) { "ok" } else { "precondition-failed" }.into())],
+            ),
+            _ => return None,
+        };
+        Some((Value::fields(input), Value::fields(output.into_iter().chain([("unknown", unknown?)]))))
+    }
+
     /// Flattens the operation into the fields of a record, without Go's zero values.
-    fn into_fields(self, options: &ReadOptions) -> Vec<(Text, Value)> {
+    fn into_fields(mut self, options: &ReadOptions) -> Vec<(Text, Value)> {
+        if let Some((input, output)) =
+            self.as_cas_register().filter(|_| options.functions.is_empty() && options.fields.is_empty())
+        {
+            (self.input, self.output) = (input, output);
+        }
         let conventional = self.conventional_function(options);
         let mut fields: Vec<(Text, Value)> = vec![
             ("ClientId".into(), self.client),
