@@ -411,7 +411,7 @@ impl<'a> Reader<'a> {
         }
         self.check_options_apply()?;
         self.source.untimed = self.raw.events.iter().filter(|event| event.time_ns == MISSING).count() as u64;
-        let lacks_invocations = normalize::add_invocations(&mut self.raw);
+        let lacks_invocations = format != Format::JsonLines && normalize::add_invocations(&mut self.raw);
         self.source.lacks_real_time |= lacks_invocations;
         if format == Format::Edn && !self.is_verbatim && normalize::is_porcupine_kv_log(&self.raw.events) {
             self.source.initial.get_or_insert_with(|| "".into());

@@ -60,7 +60,7 @@ pub(super) fn assumptions(history: &History, question: &Question, verdict: &Verd
         assumptions.push("\"1\" equals 1, and \"\" equals nil (--compare)".to_owned());
     }
     let read = &spec.read;
-    let outcomes = read.outcomes.iter().map(|(text, outcome)| format!("{text} means {}", outcome.name()));
+    let outcomes = read.outcomes.iter().map(|(text, outcome)| format!("{text:?} means {}", outcome.name()));
     let names = read.fields.iter().chain(&read.functions).map(|(from, to)| format!("{from} means {to}"));
     let mappings: Vec<String> = names.chain(outcomes).collect();
     assumptions.extend((!mappings.is_empty()).then(|| mappings.join(", ")));
@@ -209,6 +209,12 @@ fn unobserved(history: &History, question: &Question) -> Option<String> {
             .all(|operation| matches!(operation.f(), "write" | "w" | "put" | "append" | "add" | "increment"))
     {
         return Some("whether any write was kept, because nothing was read".to_owned());
+    }
+    let is_refused = |operation: &Operation<'_>| {
+        operation.f() == "acquire" && matches!(operation.completion(), Completion::Fail { .. })
+    };
+    if operations.iter().any(is_refused) {
+        return Some("whether the lock was held when an acquire failed".to_owned());
     }
     let errors =
         operations.iter().filter(|operation| is_read(operation.f())).filter_map(|operation| match operation

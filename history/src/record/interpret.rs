@@ -76,28 +76,26 @@ impl Interpreter {
         Ok(Some(content))
     }
 
-    /// Proposes options for a null that means something, as the other records show: a status beside others that say `ok`, or the
+    /// Proposes options for a null that means something, as the other records show: a missing status beside others that say `ok`, or the
     /// `expected` of a write beside records without that field.
     fn find_ambiguous_nulls(&mut self, record: &mut Record, f: &str, options: &ReadOptions) {
         let status = record.get(Role::Status);
-        let is_blank = (record.has_null_status || status.is_some_and(|status| status.as_text() == Some("")))
-            && [Role::Error, Role::Ok, Role::Unknown]
-                .iter()
-                .all(|role| record.get(*role).is_none_or(|value| value.as_text() == Some("")))
-            && [Role::End, Role::Duration].iter().any(|role| record.get(*role).is_some());
-        self.seen.ok_status |= status.is_some_and(|status| options.outcome(status) == Some(Outcome::Ok));
-        match options.outcomes.get("").filter(|_| is_blank) {
-            Some(outcome) => {
-                record.standard[Role::Status as usize] = Some((
-                    "status".into(),
-                    Field { role: Role::Status, unit_ns: None },
-                    outcome.name().into(),
-                ))
+        let is_ok = status.is_some_and(|status| options.outcome(status) == Some(Outcome::Ok));
+        let is_empty = |role: Role| record.get(role).is_none_or(|value| value.as_text() == Some(""));
+        let is_blank = [Role::Type, Role::Status, Role::Error, Role::Ok, Role::Found, Role::Unknown]
+            .into_iter()
+            .all(is_empty)
+            && ![Role::End, Role::Duration].into_iter().all(is_empty);
+        if let Some(outcome) = options.outcomes.get("").filter(|_| is_blank) {
+            let field = Field { role: Role::Status, unit_ns: None };
+            record.standard[Role::Status as usize] = Some(("status".into(), field, outcome.name().into()));
+        } else if let Some(seen) = self.seen.statuses.get_mut(f) {
+            *seen = (seen.0 || is_ok, seen.1 || is_blank);
+            if *seen == (true, true) {
+                self.propose(proposal::for_outcome(&"".into(), f));
             }
-            None => self.seen.blank_status |= is_blank,
-        }
-        if self.seen.ok_status && self.seen.blank_status {
-            self.propose(proposal::for_outcome(&"".into(), f));
+        } else {
+            self.seen.statuses.insert(f.to_owned(), (is_ok, is_blank));
         }
         match &record.standard[Role::Expected as usize] {
             Some((name, _, Value::Nil)) if matches!(f, "put" | "write") => {

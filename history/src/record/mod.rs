@@ -66,8 +66,8 @@ pub(crate) struct Interpreter {
 /// Shapes of records that are harmless alone, but ambiguous together.
 #[derive(Default)]
 struct Seen {
-    ok_status: bool,
-    blank_status: bool,
+    /// For each function: whether a record had the status `ok`, and whether one had no outcome at all.
+    statuses: FxHashMap<String, (bool, bool)>,
     no_expected: bool,
     /// The name of a null `expected` in a write, which may mean "only if absent".
     null_expected: Option<Text>,
@@ -79,7 +79,6 @@ struct Record {
     standard: [Option<(Text, Field, Value)>; NAMES.len()],
     extra: Vec<(Text, Value)>,
     unknown: Vec<(Text, Value)>,
-    has_null_status: bool,
 }
 
 impl Interpreter {
@@ -125,8 +124,7 @@ impl Interpreter {
             (Binding::Standard(field), value) if !value.is_nil() || field.role.is_data() => {
                 record.set(name, field, for_elle(value))?
             }
-            (Binding::Standard(field), _) => record.has_null_status |= field.role == Role::Status,
-            (_, Value::Nil) => {}
+            (Binding::Standard(_), _) | (_, Value::Nil) => {}
             (Binding::Nested, Value::Map(entries)) => {
                 for (inner, value) in &entries {
                     let path = self.names.intern(&format!("{name}.{}", crate::code(inner)));

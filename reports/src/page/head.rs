@@ -17,6 +17,7 @@ const TEXT_LIMIT: usize = 300;
 pub(super) fn header(facts: &Facts<'_>) -> Markup {
     let run = facts.inputs.run;
     let validity = facts.inputs.verdict.validity;
+    let scope = crate::scope::entries(facts.inputs.verdict);
     html! {
         header.(validity_class(validity)) {
             h1 { span.verdict role="status" { (summary::word(validity)) } " " (facts.headline()) }
@@ -24,6 +25,13 @@ pub(super) fn header(facts: &Facts<'_>) -> Markup {
             dl.pairs {
                 (properties(facts))
                 @for (what, address) in &run.files { div { dt { (display_name(what)) } dd { (file_link(address)) } } }
+            }
+            @if !scope.is_empty() {
+                // For a violation, the proof matters more.
+                details.scope open[validity != Validity::Invalid] {
+                    summary { "Assumptions, and what was not checked" }
+                    ul { @for (label, sentence) in &scope { li { span.soft { (label.trim()) } " " (sentence) } } }
+                }
             }
             @if !run.command.is_empty() {
                 p.repeat { span.soft { "Repeat " } code #command { (text::line(&run.command)) } " " button #copy type="button" hidden { "Copy" } }
