@@ -54,7 +54,7 @@ enum Command {
     Sim(Box<commands::sim::Arguments>),
     /// Reduce a failing run to a smaller one with the same violation
     Shrink(Box<commands::shrink::Arguments>),
-    /// Run scripted Raft scenarios, or explore all states of a small cluster
+    /// Run textbook scenarios, or explore all states of a small Raft cluster
     Scenario(commands::scenario::Arguments),
     /// Check histories from Jepsen, Porcupine or your own tests
     Check(Box<commands::check::Arguments>),

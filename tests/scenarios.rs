@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use common::{Finished, INVALID, UNKNOWN, USAGE, names_in, root, run};
+use common::{Finished, INVALID, UNKNOWN, USAGE, names_in, root, run, whole_machine};
+use labrys_prerequisites::requires;
 use serde_json::Value;
 
 fn scenario(directory: &Path, arguments: &str) -> Finished {
@@ -90,7 +91,7 @@ fn the_documentation_has_every_scenario_with_its_title_its_defects_and_its_pictu
     let rows = text.lines().filter_map(|line| Some((line.strip_prefix("| [`")?.split_once("`](")?.0, line)));
     let rows: BTreeMap<&str, &str> = rows.collect();
     let directory = tempfile::tempdir().unwrap();
-    for known in listed(directory.path()) {
+    for known in listed(directory.path()).iter().filter(|known| known["kind"] == "raft") {
         let name = known["name"].as_str().unwrap();
         let row = rows.get(name).unwrap_or_else(|| panic!("docs/scenarios.md has no row for {name}"));
         let mut words =
@@ -103,4 +104,54 @@ fn the_documentation_has_every_scenario_with_its_title_its_defects_and_its_pictu
             assert!(row.contains(&word), "{name}: {word} is missing in\n{row}");
         }
     }
+}
+
+#[test]
+fn the_documentation_explains_every_textbook_scenario() {
+    let text = fs::read_to_string(root().join("docs/textbook.md")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let listed = listed(directory.path());
+    let textbook = listed.iter().filter(|known| known["kind"] == "textbook");
+    let names: Vec<&str> = textbook.map(|known| known["name"].as_str().unwrap()).collect();
+    assert!(names.len() > 20, "{names:?}");
+    for name in names {
+        let is_explained = text.contains(&format!("\n`{name}`: ")) || text.contains(&format!("\n| `{name}` |"));
+        assert!(is_explained, "docs/textbook.md does not explain {name}");
+    }
+}
+
+#[test]
+fn options_of_the_other_kind_of_scenario_are_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    scenario(directory.path(), "run figure-8 --control").expect_one_clear_error(USAGE, &["--defect"]);
+    scenario(directory.path(), "run outbox --svg x.svg").expect_one_clear_error(USAGE, &["timeline.svg"]);
+    scenario(directory.path(), "run outbax").expect_one_clear_error(USAGE, &["Did you mean `outbox`"]);
+}
+
+fn fails_and_its_control_passes(name: &str, violation: &str) {
+    let _machine = whole_machine();
+    let directory = tempfile::tempdir().unwrap();
+    scenario(directory.path(), &format!("run {name}")).expect_code(INVALID).expect_words(&[violation]);
+    scenario(directory.path(), &format!("run {name} --control")).expect_code(0);
+}
+
+#[requires("python3")]
+#[test]
+fn last_write_wins_loses_a_write_when_a_clock_is_ahead() {
+    fails_and_its_control_passes("last-write-wins", "INVALID linearizable");
+}
+
+#[requires("python3")]
+#[test]
+fn an_oracle_that_saves_its_current_value_repeats_timestamps() {
+    fails_and_its_control_passes("timestamps-after-failover", "INVALID unique-ids");
+}
+
+#[test]
+#[ignore = "takes many minutes: cargo xtask test --all"]
+fn every_textbook_scenario_fails_and_its_control_passes() {
+    let _machine = whole_machine();
+    let directory = tempfile::tempdir().unwrap();
+    let finished = run(directory.path(), "system bugs --system textbook --test-count 1").expect_code(0);
+    assert!(!finished.printed().contains("no-crashes"), "a node crashed:\n{}", finished.printed());
 }

@@ -25,8 +25,8 @@ Exit codes: 0 all bugs found and all controls valid, 1 otherwise (also if one wa
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// Test only the bugs of this system
-    #[arg(long, value_name = "NAME")]
+    /// Test only the bugs of this system [default: all built-in systems except `textbook`]
+    #[arg(long, value_name = "NAME|PATH")]
     system: Option<String>,
     /// Test only this bug
     #[arg(long, value_name = "NAME")]
@@ -97,7 +97,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
 fn selected(arguments: &Arguments) -> Result<Vec<Bug>, Failure> {
     let systems: Vec<String> = match &arguments.system {
         Some(system) => vec![labrys_systems::find(system).map_err(Failure::usage)?.name],
-        None => labrys_systems::names().into_iter().map(str::to_owned).collect(),
+        None => labrys_systems::names().into_iter().filter(|name| *name != bugs::TEXTBOOK).map(str::to_owned).collect(),
     };
     let mut selected = Vec::new();
     for system in systems {

@@ -1,15 +1,19 @@
-//! `labrys scenario`: runs scripted scenarios from the Raft literature in the simulator.
+//! `labrys scenario`: runs scenarios from the literature, those of Raft in the simulator and the others on real nodes.
 
 use std::fs;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use labrys_campaign::diagram::{self, Run};
 use labrys_checker::verdict::Validity;
+use labrys_harness::config::unknown_name;
 use labrys_history::write_json_lines;
 use labrys_reports::lamport::{Window, svg};
 use labrys_simulator::Simulated;
 use labrys_simulator::scenario::{Reported, SCENARIOS, Scenario, ScenarioRun};
+use labrys_systems::bugs::{self, Bug, TEXTBOOK};
 use serde_json::json;
 
 use super::explore;
@@ -19,6 +23,8 @@ use crate::output::{print_json, write_file};
 const EXAMPLES: &str = "\
 Examples:
   labrys scenario list
+  labrys scenario run last-write-wins
+  labrys scenario run last-write-wins --control
   labrys scenario run figure-8
   labrys scenario run figure-8 --defect commit-prior-term-by-count --svg figure-8.svg
   labrys scenario run ./mine.toml
@@ -44,32 +50,42 @@ enum Action {
         json: bool,
     },
     /// Run a scenario and check it
-    Run {
-        /// Name of a built-in scenario, or the path of a .toml file
-        name: String,
-        /// Enable a known bug of the store; repeatable
-        #[arg(long, value_name = "NAME")]
-        defect: Vec<String>,
-        /// Write a message diagram to this file
-        #[arg(long, value_name = "FILE")]
-        svg: Option<PathBuf>,
-        /// Write history.jsonl, verdict.json and messages.svg into this directory
-        #[arg(long, value_name = "DIR")]
-        out: Option<PathBuf>,
-        /// Print the result as JSON on standard output
-        #[arg(long)]
-        json: bool,
-    },
+    Run(RunArguments),
     /// Check every state that a small cluster can reach
     Explore(explore::Arguments),
+}
+
+#[derive(clap::Args)]
+struct RunArguments {
+    /// Name of a built-in scenario, or the path of a .toml file
+    name: String,
+    /// Textbook: run the repaired protocol, which must be valid
+    #[arg(long)]
+    control: bool,
+    /// Raft: enable a known bug of the store; repeatable
+    #[arg(long, value_name = "NAME")]
+    defect: Vec<String>,
+    /// Raft: write a message diagram to this file
+    #[arg(long, value_name = "FILE")]
+    svg: Option<PathBuf>,
+    /// Raft: write history.jsonl, verdict.json and messages.svg into this directory. Textbook: create the run directory in it
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// Print the result as JSON on standard output
+    #[arg(long)]
+    json: bool,
 }
 
 pub fn run(arguments: &Arguments) -> Outcome {
     match &arguments.action {
         Action::Explore(arguments) => explore::run(arguments),
         Action::List { json } => list(*json),
-        Action::Run { name, defect, svg, out, json } => {
-            run_scenario(name, defect, Files { svg: svg.as_deref(), directory: out.as_deref() }, *json)
+        Action::Run(arguments) => {
+            let textbook = bugs::of(TEXTBOOK)?;
+            match textbook.iter().find(|bug| bug.name == arguments.name) {
+                Some(bug) => run_textbook(bug, arguments),
+                None => run_raft(&load(&arguments.name, &textbook)?, arguments),
+            }
         }
     }
 }
@@ -78,11 +94,18 @@ fn list(json: bool) -> Outcome {
     let scenarios: Result<Vec<Scenario>, _> =
         SCENARIOS.iter().map(|(name, _)| Scenario::named(name)).collect();
     let scenarios = scenarios.map_err(Failure::usage)?;
+    let textbook = bugs::of(TEXTBOOK)?;
     if json {
-        let listed = |scenario: &Scenario| json!({ "name": scenario.name, "title": scenario.title, "defects": scenario.defect });
-        print_json(&scenarios.iter().map(listed).collect::<Vec<_>>())?;
+        let of_textbook = |bug: &Bug| json!({ "name": bug.name, "kind": TEXTBOOK, "title": bug.summary, "control": bug.control_is });
+        let listed = |scenario: &Scenario| json!({ "name": scenario.name, "kind": "raft", "title": scenario.title, "defects": scenario.defect });
+        print_json(&textbook.iter().map(of_textbook).chain(scenarios.iter().map(listed)).collect::<Vec<_>>())?;
         return Ok(0);
     }
+    println!("The textbook, on real nodes. Each scenario fails, and passes with --control (docs/textbook.md):\n");
+    for Bug { name, summary, .. } in &textbook {
+        println!("{name:28} {summary}");
+    }
+    println!("\nRaft, in the simulator (docs/scenarios.md):\n");
     for Scenario { name, title, defect, .. } in &scenarios {
         let defects: Vec<&str> = defect.iter().map(|defect| defect.name.as_str()).collect();
         println!("{name:28} {title}\n{:28} fails with --defect {}", "", defects.join(", --defect "));
@@ -90,19 +113,33 @@ fn list(json: bool) -> Outcome {
     Ok(0)
 }
 
-struct Files<'a> {
-    svg: Option<&'a Path>,
-    directory: Option<&'a Path>,
+/// Replaces this process with the equivalent `labrys test`.
+fn run_textbook(Bug { name, summary, control_is, report, .. }: &Bug, arguments: &RunArguments) -> Outcome {
+    if !arguments.defect.is_empty() || arguments.svg.is_some() {
+        let hint = "fails by default, and its picture is report/timeline.svg in the run directory";
+        return Err(Failure::usage(anyhow!("--defect and --svg are for Raft scenarios. `{name}` {hint}")));
+    }
+    eprintln!("{name}: {summary}\nWith --control: {control_is}\nSee docs/textbook.md, and {report}\n");
+    let mut test = Command::new(std::env::current_exe()?);
+    test.args(["test", "--system", TEXTBOOK, "--bug", name, "--name", name]);
+    test.args(arguments.control.then_some("--control")).args(arguments.json.then_some("--json"));
+    if let Some(out) = &arguments.out {
+        test.arg("--out").arg(out);
+    }
+    Err(test.exec()).context("starting labrys test").map_err(Failure::environment)
 }
 
-fn run_scenario(name: &str, defects: &[String], files: Files<'_>, json: bool) -> Outcome {
-    let scenario = load(name)?;
+fn run_raft(scenario: &Scenario, arguments: &RunArguments) -> Outcome {
+    let RunArguments { control, defect: defects, svg, out, json, .. } = arguments;
+    if *control {
+        return Err(Failure::usage(anyhow!("--control is for textbook scenarios. A Raft scenario passes unless it has a --defect")));
+    }
     let scenario_run = scenario.run(defects).map_err(Failure::usage)?;
-    let messages = || draw(&scenario, defects, &scenario_run);
-    if let Some(file) = files.svg {
+    let messages = || draw(scenario, defects, &scenario_run);
+    if let Some(file) = svg {
         write_file(file, messages())?;
     }
-    if let Some(directory) = files.directory {
+    if let Some(directory) = out {
         let Simulated { history, verdict, .. } = &scenario_run.simulated;
         let mut events = Vec::new();
         write_json_lines(&mut events, history.events())?;
@@ -112,7 +149,7 @@ fn run_scenario(name: &str, defects: &[String], files: Files<'_>, json: bool) ->
     }
     let validity = scenario_run.simulated.verdict.validity;
     let as_expected = scenario.expectation(defects).map(|expected| expected == validity);
-    if json {
+    if *json {
         let violations = scenario_run.simulated.violations.iter().map(ToString::to_string);
         print_json(&json!({
             "scenario": scenario.name,
@@ -125,14 +162,19 @@ fn run_scenario(name: &str, defects: &[String], files: Files<'_>, json: bool) ->
             "as_expected": as_expected,
         }))?;
     } else {
-        print_result(&scenario, &scenario_run, as_expected);
+        print_result(scenario, &scenario_run, as_expected);
     }
     Ok(exit::of(validity))
 }
 
-/// Loads a built-in scenario or a file.
-fn load(name: &str) -> Result<Scenario, Failure> {
+/// Loads a built-in Raft scenario or a file. An unknown name may be a misspelling of one in `textbook`.
+fn load(name: &str, textbook: &[Bug]) -> Result<Scenario, Failure> {
     if Path::new(name).extension().is_none_or(|extension| extension != "toml") {
+        let raft = SCENARIOS.iter().map(|(name, _)| *name);
+        let names: Vec<&str> = raft.chain(textbook.iter().map(|bug| bug.name.as_str())).collect();
+        if !names.contains(&name) {
+            return Err(Failure::usage(anyhow!(unknown_name("scenario", name, &names))));
+        }
         return Scenario::named(name).map_err(Failure::usage);
     }
     let text = fs::read_to_string(name).with_context(|| name.to_owned()).map_err(Failure::usage)?;

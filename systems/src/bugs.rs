@@ -1,10 +1,13 @@
-//! Published bugs of the built-in systems, each with a test that reproduces it. Defined in `SYSTEM/bugs/NAME.toml`.
+//! Known bugs of a system, each with a test that reproduces it. Defined in `SYSTEM/bugs/NAME.toml`.
 
+use std::fs;
 use std::path::Path;
 
-use include_dir::File;
 use labrys_harness::config::{ConfigError, TestOptions, invalid};
 use serde::Deserialize;
+
+/// The built-in system whose bugs are the scenarios of `docs/textbook.md`.
+pub const TEXTBOOK: &str = "textbook";
 
 /// A published bug, or a surprising behavior that a system permits.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,27 +46,45 @@ impl Bug {
         if is_control { self.control.clone().or(test) } else { test }
     }
 
-    fn read(system: &str, file: &File<'_>) -> Result<Bug, ConfigError> {
-        let path = Path::new("systems").join(file.path());
-        let text = file.contents_utf8().unwrap_or_default();
+    fn parse(system: &str, path: &Path, text: &str) -> Result<Bug, ConfigError> {
         let parsed: BugFile = toml::from_str(text)
-            .map_err(|source| ConfigError::Malformed { path: path.clone(), source: Box::new(source) })?;
+            .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let BugFile { summary, report, control_is, test, control } = parsed;
         Ok(Bug { system: system.to_owned(), name, summary, report, control_is, test, control })
     }
 }
 
-/// Returns the published bugs of a built-in system, sorted by name.
+/// Returns the bugs of a built-in system, or of the system at a path, sorted by name.
 pub fn of(system: &str) -> Result<Vec<Bug>, ConfigError> {
     let plain = system.split('@').next().unwrap_or_default();
-    let directory = super::DIRECTORIES.get_dir(Path::new(plain).join("bugs"));
-    let mut bugs: Vec<Bug> = directory
-        .into_iter()
-        .flat_map(|directory| directory.files())
-        .map(|file| Bug::read(plain, file))
-        .collect::<Result<_, _>>()?;
+    let mut bugs = if super::names().contains(&plain) { embedded(plain) } else { on_disk(system) }?;
     bugs.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(bugs)
+}
+
+fn embedded(system: &str) -> Result<Vec<Bug>, ConfigError> {
+    let directory = super::DIRECTORIES.get_dir(Path::new(system).join("bugs"));
+    let parse = |file: &include_dir::File<'_>| {
+        Bug::parse(system, &Path::new("systems").join(file.path()), file.contents_utf8().unwrap_or_default())
+    };
+    directory.into_iter().flat_map(|directory| directory.files()).map(parse).collect()
+}
+
+fn on_disk(system: &str) -> Result<Vec<Bug>, ConfigError> {
+    let directory = super::find(system)?.directory.join("bugs");
+    if !directory.exists() {
+        return Ok(Vec::new());
+    }
+    let unreadable = |path: &Path, source| ConfigError::Unreadable { path: path.to_owned(), source };
+    let mut bugs = Vec::new();
+    for entry in fs::read_dir(&directory).map_err(|source| unreadable(&directory, source))? {
+        let path = entry.map_err(|source| unreadable(&directory, source))?.path();
+        if path.extension().is_some_and(|extension| extension == "toml") {
+            let text = fs::read_to_string(&path).map_err(|source| unreadable(&path, source))?;
+            bugs.push(Bug::parse(system, &path, &text)?);
+        }
+    }
     Ok(bugs)
 }
 
@@ -110,5 +131,13 @@ mod tests {
         }
         assert!(count >= 6, "{count}");
         assert!(find("etcd", "none").unwrap_err().to_string().contains("lost-after-power-cut"));
+    }
+
+    #[test]
+    fn a_system_at_a_path_has_the_bugs_in_its_directory() {
+        let path = format!("{}/{TEXTBOOK}", env!("CARGO_MANIFEST_DIR"));
+        let names = |system: &str| of(system).unwrap().into_iter().map(|bug| bug.name).collect::<Vec<_>>();
+        assert_eq!(names(&path), names(TEXTBOOK));
+        assert_eq!(find(&path, "outbox").unwrap().options(true).system, Some(path));
     }
 }

@@ -36,6 +36,9 @@ const SERVERS: &[Package] = &[
     ("redis-sentinel", "redis-sentinel"),
 ];
 
+/// Servers that only the slow tests start. Debian keeps `postgres` itself out of `PATH`.
+const SERVERS_OF_SLOW_TESTS: &[Package] = &[("postgresql", "pg_ctlcluster")];
+
 /// Toolchains for the SDKs. They are large, so only `--all` installs them.
 const TOOLCHAINS: &[Package] = &[("default-jdk-headless", "javac"), ("golang-go", "go"), ("nodejs", "node")];
 
@@ -48,7 +51,8 @@ pub fn install_for_labrys() -> Result<()> {
 pub fn install_for_tests(all: bool) -> Result<()> {
     install_for_labrys()?;
     let toolchains = if all { TOOLCHAINS } else { &[] };
-    for result in [install(FOR_TESTS), install_servers(), install(toolchains)] {
+    let servers = [SERVERS, if all { SERVERS_OF_SLOW_TESTS } else { &[] }].concat();
+    for result in [install(FOR_TESTS), install_servers(&servers), install(toolchains)] {
         match result {
             Err(error) if !all => eprintln!("xtask: {error:#}. Tests that need them will be ignored"),
             result => result?,
@@ -58,14 +62,14 @@ pub fn install_for_tests(all: bool) -> Result<()> {
 }
 
 /// Under systemd, installing a server also starts it and enables it at boot. Outside CI, that is the user's decision.
-fn install_servers() -> Result<()> {
-    let missing = missing(SERVERS).join(" ");
+fn install_servers(servers: &[Package]) -> Result<()> {
+    let missing = missing(servers).join(" ");
     let would_start = Path::new("/run/systemd/system").exists() && env::var_os("CI").is_none();
     ensure!(
         missing.is_empty() || !would_start,
         "not installing servers, because systemd would start them. To install them anyway: sudo apt-get install {missing}"
     );
-    install(SERVERS)
+    install(servers)
 }
 
 fn missing(packages: &[Package]) -> Vec<&'static str> {

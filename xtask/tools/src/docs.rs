@@ -23,6 +23,8 @@ pub enum Target {
     Scenarios,
     /// Simulate a few runs, and take the screenshots of their reports in docs/images/. Needs Chromium
     Reports,
+    /// Run the scenarios that docs/textbook.md has pictures of, and copy their timelines into docs/images/textbook/
+    Textbook,
 }
 
 pub fn run(target: &Target) -> anyhow::Result<()> {
@@ -32,6 +34,7 @@ pub fn run(target: &Target) -> anyhow::Result<()> {
             ensure!(!table.contains("Not tested:"), "the table needs all systems:{table}");
             replace(Path::new("docs/results.md"), "cargo xtask docs bugs", &format!("{}\n", table.trim()))
         }
+        Target::Textbook => draw_textbook(),
         Target::Scenarios => SCENARIOS.iter().try_for_each(|(name, _)| {
             let (scenario, file) = (Scenario::named(name)?, format!("docs/images/scenarios/{name}.svg"));
             let defect = scenario.defect.iter().take(1).flat_map(|defect| ["--defect", &defect.name]);
@@ -64,6 +67,18 @@ fn screenshots() -> anyhow::Result<()> {
     )?;
     take(WRITE_SKEW, report, &[("cycle.png", ".violation", ".evidence")])?;
     take(SERIES, "index.html", &[("index.png", "header", ".runs tr:nth-child(8)")])
+}
+
+fn draw_textbook() -> anyhow::Result<()> {
+    let page = std::fs::read_to_string("docs/textbook.md").context("docs/textbook.md")?;
+    let links = page.split("(images/textbook/").skip(1);
+    for (name, _) in links.filter_map(|rest| rest.split_once(".svg)")) {
+        let summary = labrys(&["scenario", "run", name])?;
+        ensure!(summary.contains("INVALID"), "{name} did not fail:\n{summary}");
+        let timeline = std::fs::read("labrys-runs/latest/report/timeline.svg").context("reading the timeline")?;
+        write_file(Path::new(&format!("docs/images/textbook/{name}.svg")), timeline)?;
+    }
+    Ok(())
 }
 
 /// Runs `labrys` and returns its standard output. A violation is not an error.

@@ -1,0 +1,36 @@
+"""Quorums that survive the loss of a zone and one more disk (Verbitski et al., SIGMOD 2017).
+
+The zones are n1 and n2, n3 and n4, n5 and n6. Reads and writes are those of quorums.py.
+"""
+from node import Rejected
+from quorums import Quorums
+
+
+class Aurora(Quorums):
+    flaws = ["three-replicas"]
+
+    async def start(self):
+        if self.flaw == "three-replicas":
+            self.replicas, self.write_quorum, self.read_quorum = [1, 3, 5], 2, 2
+        else:
+            self.replicas, self.write_quorum, self.read_quorum = [1, 2, 3, 4, 5, 6], 4, 3
+        self.every(0.1, self.rebuild)
+
+    async def rebuild(self):
+        """Fills a new disk with whatever the other replicas still have."""
+        if "rebuilt" not in self.disk:
+            for replica in self.replicas:
+                for key, (version, value) in await self.insist(replica, self.copies):
+                    self.store(key, version, value)
+            self.disk["rebuilt"] = True
+
+    def copies(self):
+        return list(self.disk.table("copy").items())
+
+    def answer(self, key):
+        if "rebuilt" not in self.disk:
+            raise Rejected("an incomplete replica must not count toward a read quorum")
+        return self.load(key)
+
+    async def newest(self, key):
+        return max(await self.quorum(self.read_quorum, self.answer, key), key=lambda copy: copy[0])

@@ -1,0 +1,33 @@
+"""Compensation by undo records, as in Seata's AT mode: each step commits locally, and a rollback restores the old value.
+
+The coordinator is that of try_confirm_cancel.py.
+"""
+from node import Rejected
+from try_confirm_cancel import TryConfirmCancel
+
+
+class UndoLog(TryConfirmCancel):
+    flaws = ["no-global-lock"]
+
+    def attempt(self, txn, key, account, amount):
+        if self.state(txn, account):
+            raise Rejected("already cancelled")
+        if self.disk.get(("lock", key, account)) and self.flaw != "no-global-lock":
+            raise Rejected("locked")  # The holder may still restore its old value, which would erase this change.
+        before = self.balance(key, account)
+        self.disk.update({
+            ("balance", key, account): before + amount,
+            ("undo", txn, account): before,
+            ("state", txn, account): "tried",
+            ("lock", key, account): txn,
+        })
+
+    def confirm(self, txn, key, account, amount):
+        if self.state(txn, account) == "tried":
+            self.disk.update({("state", txn, account): "confirmed", ("lock", key, account): None})
+
+    def cancel(self, txn, key, account, amount):
+        changes = {("state", txn, account): "cancelled"}
+        if self.state(txn, account) == "tried":
+            changes.update({("balance", key, account): self.disk["undo", txn, account], ("lock", key, account): None})
+        self.disk.update(changes)
