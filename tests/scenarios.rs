@@ -115,7 +115,8 @@ fn the_documentation_explains_every_textbook_scenario() {
     let names: Vec<&str> = textbook.map(|known| known["name"].as_str().unwrap()).collect();
     assert!(names.len() > 20, "{names:?}");
     for name in names {
-        let is_explained = text.contains(&format!("\n`{name}`: ")) || text.contains(&format!("\n| `{name}` |"));
+        let is_explained =
+            text.contains(&format!("\n`{name}`: ")) || text.contains(&format!("\n| `{name}` |"));
         assert!(is_explained, "docs/textbook.md does not explain {name}");
     }
 }

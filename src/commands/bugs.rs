@@ -97,7 +97,11 @@ pub fn run(arguments: &Arguments) -> Outcome {
 fn selected(arguments: &Arguments) -> Result<Vec<Bug>, Failure> {
     let systems: Vec<String> = match &arguments.system {
         Some(system) => vec![labrys_systems::find(system).map_err(Failure::usage)?.name],
-        None => labrys_systems::names().into_iter().filter(|name| *name != bugs::TEXTBOOK).map(str::to_owned).collect(),
+        None => labrys_systems::names()
+            .into_iter()
+            .filter(|name| *name != bugs::TEXTBOOK)
+            .map(str::to_owned)
+            .collect(),
     };
     let mut selected = Vec::new();
     for system in systems {

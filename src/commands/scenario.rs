@@ -98,10 +98,14 @@ fn list(json: bool) -> Outcome {
     if json {
         let of_textbook = |bug: &Bug| json!({ "name": bug.name, "kind": TEXTBOOK, "title": bug.summary, "control": bug.control_is });
         let listed = |scenario: &Scenario| json!({ "name": scenario.name, "kind": "raft", "title": scenario.title, "defects": scenario.defect });
-        print_json(&textbook.iter().map(of_textbook).chain(scenarios.iter().map(listed)).collect::<Vec<_>>())?;
+        print_json(
+            &textbook.iter().map(of_textbook).chain(scenarios.iter().map(listed)).collect::<Vec<_>>(),
+        )?;
         return Ok(0);
     }
-    println!("The textbook, on real nodes. Each scenario fails, and passes with --control (docs/textbook.md):\n");
+    println!(
+        "The textbook, on real nodes. Each scenario fails, and passes with --control (docs/textbook.md):\n"
+    );
     for Bug { name, summary, .. } in &textbook {
         println!("{name:28} {summary}");
     }
@@ -132,7 +136,9 @@ fn run_textbook(Bug { name, summary, control_is, report, .. }: &Bug, arguments: 
 fn run_raft(scenario: &Scenario, arguments: &RunArguments) -> Outcome {
     let RunArguments { control, defect: defects, svg, out, json, .. } = arguments;
     if *control {
-        return Err(Failure::usage(anyhow!("--control is for textbook scenarios. A Raft scenario passes unless it has a --defect")));
+        return Err(Failure::usage(anyhow!(
+            "--control is for textbook scenarios. A Raft scenario passes unless it has a --defect"
+        )));
     }
     let scenario_run = scenario.run(defects).map_err(Failure::usage)?;
     let messages = || draw(scenario, defects, &scenario_run);

@@ -75,7 +75,8 @@ fn draw_textbook() -> anyhow::Result<()> {
     for (name, _) in links.filter_map(|rest| rest.split_once(".svg)")) {
         let summary = labrys(&["scenario", "run", name])?;
         ensure!(summary.contains("INVALID"), "{name} did not fail:\n{summary}");
-        let timeline = std::fs::read("labrys-runs/latest/report/timeline.svg").context("reading the timeline")?;
+        let timeline =
+            std::fs::read("labrys-runs/latest/report/timeline.svg").context("reading the timeline")?;
         write_file(Path::new(&format!("docs/images/textbook/{name}.svg")), timeline)?;
     }
     Ok(())
