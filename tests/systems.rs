@@ -268,9 +268,24 @@ fn etcd_is_linearizable_under_the_default_faults() {
 #[requires("redis-server", "redis-sentinel")]
 #[test]
 fn redis_loses_acknowledged_writes_when_its_primary_is_cut_off() {
-    let options = "--time-limit 20s --nemesis partition:leader --nemesis-interval 5s";
+    let options = "--nodes 3 --time-limit 20s --nemesis partition:leader --nemesis-interval 5s";
     let verdict = tested("redis", options);
     assert_eq!(verdict["validity"], "invalid", "{verdict:#}");
+}
+
+#[requires("python3")]
+#[test]
+fn a_node_program_for_maelstrom_is_tested_unchanged() {
+    let validity = |variables: &str| {
+        let directory = tempfile::tempdir().unwrap();
+        let mut test = labrys(
+            directory.path(),
+            "test --system maelstrom --swarm false --seed 4 --time-limit 2s --nemesis none --json --option",
+        );
+        let finished = finish(test.arg(format!("node-program={variables} python3 \"$EXAMPLE\"")));
+        verdict(&finished.run_directory())["validity"].clone()
+    };
+    assert_eq!([validity(""), validity("LOCAL_READS=1")], ["valid", "invalid"]);
 }
 
 /// Collects the lines of code below a directory, without comments.

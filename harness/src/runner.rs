@@ -273,9 +273,11 @@ impl ActiveRun {
         };
         let interpreter_config = InterpreterConfig {
             client_threads: config.threads(),
-            nodes: (0..)
-                .zip(deployment.cluster.node_names())
-                .map(|(node, name)| (name.into(), deployment.cluster.client_address(node)))
+            nodes: deployment
+                .cluster
+                .client_nodes()
+                .into_iter()
+                .map(|(name, address)| (name.into(), address))
                 .collect(),
             operation_timeout: config.operation_timeout,
             seed: config.seed.fork("interpreter"),
@@ -492,15 +494,21 @@ fn start_nemesis(
     let daemons = deployment.cluster.node_names().into_iter().enumerate();
     let daemons = daemons.map(|(node, name)| {
         let mut daemon = deployment.cluster.daemon_spec(node);
-        let address = deployment.testbed.hosts[node].0.address().to_string();
         let known = daemon.commands.get_or_insert_default();
-        known.by_name.extend(config.commands.of_node(&name, &address));
+        known.by_name.extend(
+            config
+                .commands
+                .0
+                .iter()
+                .map(|(name, command)| (name.clone(), deployment.cluster.expand(node, command))),
+        );
         (name, daemon)
     });
     let daemons: BTreeMap<_, _> = daemons.collect();
     let known = daemons.values().find_map(|daemon| daemon.commands.as_ref()?.failpoints.as_deref());
     let view = View {
         nodes: config.node_names(),
+        groups: deployment.cluster.groups(),
         commands: config.commands.custom_names(),
         failpoints: known.map(FailpointCommands::all).unwrap_or_default(),
         ..View::default()

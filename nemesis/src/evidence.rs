@@ -305,6 +305,7 @@ impl fmt::Display for Evidence {
             Effect::EndedEarly { by, earlier_ms } => {
                 Some(format!("ended {:.1} s early on {} by {by}", *earlier_ms as f64 / 1e3, observation.node))
             }
+            Effect::CommandFailed { detail, .. } => Some(detail.clone()),
             _ => None,
         }));
         formatter

@@ -67,7 +67,7 @@ pub use poll::Timeouts;
 pub use protocol::{ActiveFault, Failure, FaultReport, Outcome, Request};
 pub use record::{InjectedFault, ScheduleWriter, read_schedule};
 pub use replay::{FaultList, TimedFault};
-pub use resolve::{Resolver, View, resolve};
+pub use resolve::{Group, Resolver, View, resolve};
 pub use sequences::Window;
 pub use serve::{ServeConfig, ignore_terminal_signals, serve, start_high_priority_session};
 pub use target::{Target, is_reserved};

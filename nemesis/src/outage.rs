@@ -272,6 +272,7 @@ fn begins_sequence_at_leader(fault: &Scheduled) -> bool {
 fn has_leader(target: &Target) -> bool {
     match target {
         Target::Leader | Target::Primaries | Target::Majority | Target::All => true,
+        Target::Of(Quantity::Leader, _) => true,
         Target::Of(Quantity::All, of) => has_leader(of),
         Target::Combined(first, Operator::Union, second) => has_leader(first) || has_leader(second),
         _ => false,
@@ -290,7 +291,7 @@ fn max_nodes(target: &Target, count: usize) -> usize {
         Target::Named(names) => names.len(),
         Target::Numbers(numbers) => numbers.len(),
         Target::Of(quantity, of) => max_of(of).min(match quantity {
-            Quantity::One => 1,
+            Quantity::One | Quantity::Leader => 1,
             Quantity::Minority => largest_minority(count),
             Quantity::Majority => others,
             Quantity::All => count,

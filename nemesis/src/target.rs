@@ -3,11 +3,11 @@
 //! ```text
 //! target   = part { ("+" | "&" | "without") part }      from left to right
 //! part     = quantity "of" part | word | name | "#" number | "(" target ")"
-//! quantity = "one" | "minority" | "majority" | "all"
-//! word     = quantity | "leader" | "followers" | "not-leader" | "primaries"
+//! quantity = "one" | "minority" | "majority" | "all" | "leader"
+//! word     = quantity | "followers" | "not-leader" | "primaries"
 //! ```
 //!
-//! `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third node).
+//! `leader + one of followers`, `minority without leader`, `n1 + n2`, `#3` (the third node), `leader of shard-2`. A name is that of a node, a role or a group.
 //! [`crate::resolve`] defines their meaning.
 //!
 //! In files, a plain list of names or numbers can also be written as `{ named = ["n1"] }` and `{ numbers = [1] }`.
@@ -39,7 +39,7 @@ pub enum Target {
     Combined(Box<Target>, Operator, Box<Target>),
 }
 
-/// The size of a subset. Minority and majority are relative to the whole cluster.
+/// The size of a subset. Minority and majority are relative to the group that has all nodes of the target, or else to the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs, reason = "self-explanatory variants")]
 pub enum Quantity {
@@ -47,6 +47,8 @@ pub enum Quantity {
     Minority,
     Majority,
     All,
+    /// The node among them that claims to be leader, or a random one.
+    Leader,
 }
 
 /// A set operation.
@@ -69,7 +71,8 @@ const WORDS: [(&str, Target); 8] = [
     ("primaries", Target::Primaries),
 ];
 
-const QUANTITIES: [(&str, Quantity); 4] = [
+const QUANTITIES: [(&str, Quantity); 5] = [
+    ("leader", Quantity::Leader),
     ("one", Quantity::One),
     ("minority", Quantity::Minority),
     ("majority", Quantity::Majority),

@@ -54,6 +54,14 @@ pub(crate) fn lines(facts: &Facts<'_>) -> Vec<String> {
         let kind = display_name(kind);
         match coverage.applied {
             0 => format!("{kind} faults (none was injected; try --nemesis {kind})"),
+            _ if let Some(fault) =
+                facts.faults.iter().find(|fault| fault.kind == kind && !fault.evidence.is_empty()) =>
+            {
+                format!(
+                    "{kind} faults (none took effect: {})",
+                    crate::describe::shortened(&fault.evidence, 300)
+                )
+            }
             _ => format!("{kind} faults (none took effect; try a longer --time-limit)"),
         }
     }));

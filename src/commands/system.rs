@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use labrys_harness::config::ConfigError;
+use labrys_harness::swarm;
 use labrys_harness::system::trial::{Finding, Trial};
 use labrys_harness::system::{Cluster, ClusterSettings, System, find_programs};
 use labrys_seed::Seed;
@@ -130,6 +131,17 @@ fn show(system: &System) -> Outcome {
     let description = &system.description;
     println!("{}: {}\n", system.name, description.summary);
     println!("workloads: {}", description.supported_workloads().join(", "));
+    let families: Vec<&str> = swarm::tables::UNIVERSAL_FAMILIES
+        .iter()
+        .chain(&description.faults)
+        .map(|family| family.name())
+        .collect();
+    println!("faults in default runs: {}", families.join(", "));
+    let names: Vec<String> =
+        (1..=description.node_count().unwrap_or(0)).map(|number| format!("n{number}")).collect();
+    for group in description.groups(&names) {
+        println!("group {}: {}", group.name, group.nodes.join(", "));
+    }
     match find_programs(system) {
         Ok(programs) => {
             let paths: Vec<String> = programs.iter().map(|path| path.display().to_string()).collect();
@@ -142,7 +154,10 @@ fn show(system: &System) -> Outcome {
             option.default.as_deref().map(|default| format!(" [default: {default}]")).unwrap_or_default();
         let values =
             if option.values.is_empty() { String::new() } else { format!(": {}", option.values.join(", ")) };
-        println!("  --option {name}=…  {}{values}{default}", option.help);
+        let drawn: Vec<&str> = option.draw.iter().map(|choice| choice.value.as_str()).collect();
+        let drawn =
+            if drawn.is_empty() { String::new() } else { format!(" [randomized: {}]", drawn.join(", ")) };
+        println!("  --option {name}=…  {}{values}{default}{drawn}", option.help);
     }
     if description.other_options.is_some() {
         println!("  --option NAME=VALUE  any other flag of `{}`", description.program());

@@ -381,15 +381,14 @@ mod tests {
 
     #[test]
     fn an_attached_cluster_gets_no_faults_by_default() {
-        let text =
-            "system = 'redis'\ntestbed = 'attached'\nhosts = { faults = true, hosts = { n1 = 'localhost' } }";
+        let text = "system = 'zookeeper'\ntestbed = 'attached'\nhosts = { faults = true, hosts = { n1 = 'localhost' } }";
         let resolved = |extra: &str| {
             let options =
                 TestOptions::parse(&format!("{extra}{text}"), Path::new("campaign.toml")).expect(text);
             resolve(options, Seed(1)).unwrap_or_else(|error| panic!("{error}")).0
         };
         let config = resolved("");
-        assert_eq!((config.nodes, config.has_faults().expect("known")), (1, false), "redis has 3 by default");
+        assert_eq!((config.nodes, config.has_faults().expect("known")), (1, false), "it has more by default");
         assert!(resolved("nemesis = ['partition']\n").has_faults().expect("known"));
     }
 

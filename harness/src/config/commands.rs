@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ConfigError, TestConfig, check};
 
-/// The user's commands for application faults, by name. They run on a node, with the variables `{node}` and
-/// `{address}`.
+/// The user's commands for application faults, by name. They run on a node, with all variables of the
+/// system description.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct UserCommands(pub BTreeMap<String, NodeCommand>);
@@ -19,12 +19,6 @@ impl UserCommands {
         let is_custom =
             |name: &&String| NodeCommandName::STANDARD.iter().all(|command| command.key() != name.as_str());
         self.0.keys().filter(is_custom).cloned().collect()
-    }
-
-    /// Returns the commands with one node's variables expanded.
-    pub fn of_node(&self, name: &str, address: &str) -> BTreeMap<String, NodeCommand> {
-        let filled = |command: &NodeCommand| command.filled(&[("node", name), ("address", address)]);
-        self.0.iter().map(|(name, command)| (name.clone(), filled(command))).collect()
     }
 }
 

@@ -324,8 +324,12 @@ impl TestConfig {
         })
     }
 
-    fn check_targets(&self) -> Result<(), ConfigError> {
-        let known = self.node_names();
+    /// Refuses a name in a target that is neither a node, a role nor a group.
+    pub(crate) fn check_target_names(&self, groups: &[labrys_nemesis::Group]) -> Result<(), ConfigError> {
+        let of_groups: std::collections::BTreeSet<&String> =
+            groups.iter().flat_map(|group| [&group.role, &group.name]).collect();
+        let known: Vec<String> =
+            self.node_names().into_iter().chain(of_groups.into_iter().cloned()).collect();
         let is_unknown = |name: &&str| !known.iter().any(|node| node == name);
         let use_known =
             || format!("Use one of {}, or a target such as `leader` (docs/faults.md)", known.join(", "));
@@ -340,6 +344,11 @@ impl TestConfig {
                 format!("`{kind}`: unknown node. {}", use_known())
             })?;
         }
+        Ok(())
+    }
+
+    /// Names are checked with the system, which defines the roles.
+    fn check_targets(&self) -> Result<(), ConfigError> {
         let largest = self.faults.largest_number();
         check(largest <= self.nodes, "--faults", || {
             format!("unknown node #{largest}: the cluster has {} nodes", self.nodes)

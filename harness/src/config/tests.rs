@@ -141,15 +141,14 @@ fn a_concurrency_is_a_number_or_a_multiple_of_the_nodes() {
 }
 
 #[test]
-fn commands_parse_from_arrays_or_tables_and_expand_variables() {
+fn commands_parse_from_arrays_or_tables() {
     let config = config(
         "nemesis = ['application-command']\n[commands]\nflush = ['sh', '-c', 'echo {node}']\n\
          slow = { run = ['a'], undo = ['b', '{address}'] }\nsnapshot = ['s']",
     );
     assert_eq!(config.commands.custom_names(), ["flush", "slow"]);
-    let on_n2 = config.commands.of_node("n2", "10.0.0.2");
-    assert_eq!(on_n2["flush"].run.0[2], "echo n2");
-    assert_eq!(on_n2["slow"].undo.as_ref().expect("an undo").0[1], "10.0.0.2");
+    assert_eq!(config.commands.0["flush"].run.0[2], "echo {node}");
+    assert_eq!(config.commands.0["slow"].undo.as_ref().expect("an undo").0[1], "{address}");
 }
 
 #[test]
@@ -209,7 +208,6 @@ fn explicit_fault(fault: &str) -> String {
 #[test]
 fn explicit_faults_that_cannot_be_injected_are_refused_with_their_field() {
     for (fault, expected) in [
-        ("kind = 'kill', target = 'leeder'", "--faults: unknown node `leeder`"),
         ("kind = 'kill', target = '#6'", "--faults: unknown node #6: the cluster has 5 nodes"),
         (
             "kind = 'clock', target = 'all', change = { drift-percent = 10000 }",

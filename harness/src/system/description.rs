@@ -9,6 +9,7 @@ use labrys_checker::transactions::sessions::Guarantee;
 use labrys_nemesis::{Commands, Family};
 use serde::Deserialize;
 
+use super::Role;
 use super::node::all_options;
 use super::variables::{OPERATION_VARIABLES, Variables};
 use crate::config::{ConfigError, TestOptions, WORKLOADS};
@@ -22,6 +23,7 @@ pub struct Description {
     /// The command that installs its programs, shown in error messages.
     pub install: Option<String>,
     /// The command that starts a node. Signals go to this process, so it must not be a wrapper shell.
+    #[serde(default)]
     pub start: Vec<String>,
     /// Other programs that must be installed.
     #[serde(default)]
@@ -41,7 +43,11 @@ pub struct Description {
     #[serde(default)]
     pub secrets: Vec<String>,
     /// The client port.
+    #[serde(default)]
     pub port: u16,
+    /// The kinds of nodes, if they differ. The roles then fix the number of nodes.
+    #[serde(default)]
+    pub roles: BTreeMap<String, Role>,
     /// The clients: a built-in protocol, or the command of a program.
     pub client: ClientKind,
     /// The workloads that the clients support.
@@ -226,6 +232,11 @@ pub struct List {
     /// Whether to omit the node for which the list is expanded.
     #[serde(default)]
     pub only_others: bool,
+    /// Lists only the nodes of this role or group.
+    pub role: Option<String>,
+    /// Whether to list only the group of the node for which the list is expanded.
+    #[serde(default)]
+    pub only_group: bool,
 }
 
 fn comma() -> String {
@@ -285,15 +296,19 @@ impl Exits {
 impl Description {
     /// Parses and validates a `system.toml`. `path` is used in errors.
     pub fn parse(text: &str, path: &Path) -> Result<Description, ConfigError> {
-        let description: Description = toml::from_str(text)
+        let mut description: Description = toml::from_str(text)
             .map_err(|source| ConfigError::Malformed { path: path.to_owned(), source: Box::new(source) })?;
         description.check().map_err(|problem| ConfigError::System { path: path.to_owned(), problem })?;
+        description.defaults.nodes = description.node_count().or(description.defaults.nodes);
         Ok(description)
     }
 
-    /// Returns the node program as written in `start`.
+    /// Returns the node program as written in `start`, or else that of the first role.
     pub fn program(&self) -> &str {
-        self.start.first().map_or("", String::as_str)
+        self.start
+            .first()
+            .or_else(|| self.roles.values().find_map(|role| role.start.as_ref()?.first()))
+            .map_or("", String::as_str)
     }
 
     /// Rejects an unknown option or a disallowed value.
@@ -324,8 +339,19 @@ impl Description {
     }
 
     fn check(&self) -> Result<(), String> {
+        if self.roles.is_empty() {
+            self.check_node()?;
+        }
+        self.check_roles()
+    }
+
+    /// Checks a description without roles.
+    pub(super) fn check_node(&self) -> Result<(), String> {
         if self.program().is_empty() {
             return Err("`start` has no program".to_owned());
+        }
+        if self.port == 0 {
+            return Err("`port` is missing: the port on which a node accepts connections".to_owned());
         }
         if self.versions.as_ref().is_some_and(|versions| versions.install.is_empty()) {
             return Err("`versions`: `install` has no program".to_owned());
@@ -377,6 +403,10 @@ impl Description {
     /// Returns whether nodes use files from the description's directory, which must then be uploaded to remote
     /// machines.
     pub fn needs_description_directory(&self) -> bool {
+        self.of_each_role().iter().any(Description::uses_own_files)
+    }
+
+    fn uses_own_files(&self) -> bool {
         let single = [Some(&self.start), self.ready.as_ref(), self.leads.as_ref()].into_iter().flatten();
         let lines = single.chain(&self.prepare).chain(&self.form_cluster).chain(self.words.values());
         let additions = self.when.values().flat_map(|addition| &addition.arguments);

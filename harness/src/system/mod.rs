@@ -19,6 +19,7 @@ mod offset;
 mod processes;
 mod program;
 mod protocol;
+mod roles;
 mod secrets;
 mod settings;
 pub mod trial;
@@ -45,6 +46,7 @@ pub(crate) use processes::{NodeProcess, Processes};
 pub(crate) use program::not_found;
 pub use program::{find_program, find_programs};
 pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
+pub use roles::Role;
 pub use settings::{AttachedCluster, ClusterSettings, NodeClock};
 pub use variables::Variables;
 pub use wait::{Unhealthy, set_up_and_start, wait_until_ready, wait_until_recovered};
@@ -126,6 +128,16 @@ impl System {
             let (name, value) = option.split_once('=').unwrap_or_default();
             self.description.check_option(name, value).map_err(|problem| invalid("--option", problem))?;
         }
+        if let Some(count) = self.description.node_count().filter(|count| *count != config.nodes) {
+            return Err(invalid(
+                "--nodes",
+                format!(
+                    "the roles of `{}` have {count} nodes. Remove the option, or change their `count`",
+                    self.name
+                ),
+            ));
+        }
+        config.check_target_names(&self.description.groups(&config.node_names()))?;
         let workloads = self.description.supported_workloads();
         if !workloads.contains(&config.workload.as_str()) {
             let problem = format!(

@@ -8,6 +8,8 @@ use labrys_nemesis::{ClockMechanism, Commands, DaemonSpec, Host, Libfaketime};
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
 use super::cluster::join_existing;
+use super::program::find;
+use super::roles::Member;
 use super::{ClusterSettings, Condition, Description, NodeClock, System, Variables};
 
 pub(super) fn data_directory(directory: &Path, settings: &ClusterSettings) -> PathBuf {
@@ -20,10 +22,16 @@ fn system_directory(system: &System, directory: &Path, settings: &ClusterSetting
 }
 
 /// Returns the path of a node's program, which may be one of the description's files.
-fn program(system: &System, directory: &Path, settings: &ClusterSettings) -> PathBuf {
-    match settings.program.strip_prefix(&system.directory) {
+fn program(system: &System, member: &Member, directory: &Path, settings: &ClusterSettings) -> PathBuf {
+    let name = member.description.program();
+    let program = match name == system.description.program() {
+        true => settings.program.clone(),
+        // A missing program has been reported before the testbed was built.
+        false => find(system, name, None).unwrap_or_else(|_| name.into()),
+    };
+    match program.strip_prefix(&system.directory) {
         Ok(file) => system_directory(system, directory, settings).join(file),
-        Err(_) => settings.program.clone(),
+        Err(_) => program,
     }
 }
 
@@ -46,26 +54,32 @@ pub(super) fn all_options(
 
 pub(super) fn variables_of(
     system: &System,
+    members: &[Member],
     hosts: &[(Arc<dyn Host>, PathBuf)],
     settings: &ClusterSettings,
     options: &BTreeMap<String, String>,
 ) -> Vec<Variables> {
     let description = &system.description;
-    let first = hosts.first().map(|(host, _)| host.address().to_string()).unwrap_or_default();
     let own = |(node, (host, directory)): (usize, &(Arc<dyn Host>, PathBuf))| {
-        let mut variables = Variables::default();
+        let (mut variables, member) = (Variables::default(), &members[node]);
+        let group: Vec<usize> =
+            (0..members.len()).filter(|other| members[*other].group == member.group).collect();
         let path = |path: &Path| path.to_string_lossy().into_owned();
         let texts = [
             ("node", host.name().to_owned()),
             ("number", (node + 1).to_string()),
             ("address", host.address().to_string()),
-            ("port", settings.port(node, description).to_string()),
-            ("first", first.clone()),
-            ("nodes", hosts.len().to_string()),
-            ("majority", (hosts.len() / 2 + 1).to_string()),
+            ("port", settings.port(node, &member.description).to_string()),
+            ("role", member.role.clone()),
+            ("group", member.group.clone()),
+            ("group-number", member.group_number.to_string()),
+            ("member", (node - group[0] + 1).to_string()),
+            ("first", hosts[group[0]].0.address().to_string()),
+            ("nodes", group.len().to_string()),
+            ("majority", (group.len() / 2 + 1).to_string()),
             ("directory", path(directory)),
             ("data", path(&data_directory(directory, settings))),
-            ("program", path(&program(system, directory, settings))),
+            ("program", path(&program(system, member, directory, settings))),
             ("system", path(&system_directory(system, directory, settings))),
             ("seed", settings.seed.fork(&system.short_name()).fork_index(node as u64).to_string()),
             ("consistency", settings.consistency.clone()),
@@ -79,7 +93,12 @@ pub(super) fn variables_of(
     let with_lists = |(node, own): (usize, &Variables)| {
         let mut variables = own.clone();
         for (name, list) in &description.lists {
-            let others = all.iter().enumerate().filter(|(other, _)| !list.only_others || *other != node);
+            let is_listed = |other: usize| {
+                list.role.as_ref().is_none_or(|role| members[other].is_in(role))
+                    && !(list.only_others && other == node
+                        || list.only_group && members[other].group != members[node].group)
+            };
+            let others = all.iter().enumerate().filter(|(other, _)| is_listed(*other));
             let texts: Vec<String> = others.map(|(_, other)| other.fill(&list.each)).collect();
             variables.set(name, texts.join(&list.separator));
         }
@@ -138,12 +157,13 @@ fn conditions(settings: &ClusterSettings) -> Vec<Condition> {
 
 pub(super) fn daemon_spec(
     system: &System,
+    member: &Member,
     settings: &ClusterSettings,
     directory: &Path,
     variables: &Variables,
     extra: &[String],
 ) -> Result<DaemonSpec, String> {
-    let description = &system.description;
+    let description = &member.description;
     let additions = conditions(settings).into_iter().filter_map(|condition| description.when.get(&condition));
     // Put the program directories in `PATH`, for the node's child processes.
     let directories = join_existing(&description.program_directories);
@@ -166,7 +186,7 @@ pub(super) fn daemon_spec(
     }
     let arguments = variables.fill_line(&description.start[1..]);
     let spec = DaemonSpec {
-        program: program(system, directory, settings),
+        program: program(system, member, directory, settings),
         args: arguments.into_iter().chain(extra.iter().cloned()).collect(),
         env,
         directory: directory.to_owned(),

@@ -22,7 +22,11 @@ pub fn find_program(system: &System) -> Result<PathBuf> {
 /// Returns the paths of all programs that the description needs, the node program first.
 pub fn find_programs(system: &System) -> Result<Vec<PathBuf>> {
     let description = &system.description;
-    let others = description.needs.iter().map(|name| find(system, name, None));
+    let of_roles = description.roles.values().filter_map(|role| role.start.as_ref()?.first());
+    let others = of_roles
+        .filter(|name| *name != description.program())
+        .chain(&description.needs)
+        .map(|name| find(system, name, None));
     std::iter::once(find_program(system)).chain(others).collect()
 }
 
@@ -37,7 +41,7 @@ pub(super) fn version(system: &System) -> Option<String> {
     numbers.find(|number| number.contains('.')).map(str::to_owned)
 }
 
-fn find(system: &System, name: &str, named: Option<PathBuf>) -> Result<PathBuf> {
+pub(super) fn find(system: &System, name: &str, named: Option<PathBuf>) -> Result<PathBuf> {
     let description = &system.description;
     let name = &name.replace("{system}", &system.directory.to_string_lossy());
     let path = path_with_system_directories();

@@ -121,16 +121,17 @@ impl<'a> Trial<'a> {
 
     async fn write_and_read(&mut self) -> StepResult {
         let (key, clients) = (self.next_key(), self.cluster.clients());
+        let first = self.cluster.client_nodes().swap_remove(0).0;
         let written = self.perform(&*clients, 0, Op::new("write", Value::Int(7)).on_key(key.clone())).await;
         if !matches!(written, Outcome::Ok(_)) {
             let is_silent =
                 matches!(&written, Outcome::Info { error } if *error == Value::keyword("timeout"));
             let hint =
                 if is_silent { ". Does the client print an answer, and flush its output?" } else { "" };
-            return fails(format!("a write of 7 through n1 {}{hint}", describe_outcome(&written)));
+            return fails(format!("a write of 7 through {first} {}{hint}", describe_outcome(&written)));
         }
         let mut stale = Vec::new();
-        for (node, name) in self.cluster.node_names().iter().enumerate() {
+        for (node, (name, _)) in self.cluster.client_nodes().iter().enumerate() {
             let read = self.perform(&*clients, node, Op::new("read", Value::Nil).on_key(key.clone())).await;
             match read {
                 Outcome::Ok(Value::Int(7)) => {}
@@ -146,7 +147,7 @@ impl<'a> Trial<'a> {
             }
         }
         match stale.is_empty() {
-            true => works("every node returned a value written through n1"),
+            true => works(format!("every node returned a value written through {first}")),
             false => limited(format!(
                 "stale reads after a write of 7 ({}). If this system allows stale reads, linearizability tests will be invalid",
                 stale.join(", ")
@@ -195,7 +196,7 @@ impl<'a> Trial<'a> {
     /// earlier write on the same connection completes any handshake and login.
     async fn lose_a_reply(&mut self) -> StepResult {
         let key = self.next_key();
-        let proxy = Proxy::before(&self.cluster.client_address(0)).await.context("a proxy for replies")?;
+        let proxy = Proxy::before(&self.cluster.client_nodes()[0].1).await.context("a proxy for replies")?;
         let write = |value| Op::new("write", Value::Int(value)).on_key(key.clone());
         let (clients, direct) = (self.cluster.clients_at(proxy.address)?, self.cluster.clients());
         let mut client = match clients.open(0, 0).await {
@@ -274,15 +275,27 @@ impl<'a> Trial<'a> {
     }
 
     async fn cut_a_node_off(&mut self) -> StepResult {
-        let count = self.cluster.node_names().len();
-        if count < 3 {
-            return limited(format!("not tested: {count} nodes have no majority without one of them"));
-        }
-        self.cluster.cut_off(count - 1, true).await?;
+        let names = self.cluster.node_names();
+        let largest = self
+            .cluster
+            .groups()
+            .into_iter()
+            .map(|group| group.nodes)
+            .max_by_key(Vec::len)
+            .unwrap_or(names.clone());
+        let [_, _, .., victim] = &largest[..] else {
+            return limited(format!(
+                "not tested: {} nodes have no majority without one of them",
+                largest.len()
+            ));
+        };
+        let position = names.iter().position(|name| name == victim).unwrap_or_default();
+        let serving = self.cluster.client_nodes();
+        self.cluster.cut_off(position, true).await?;
         let (key, clients, cut) = (self.next_key(), self.cluster.clients(), Instant::now());
         let mut outcome = Outcome::Info { error: Value::Nil };
         // The others may have to elect a leader first.
-        for node in (0..count - 1).cycle() {
+        for node in (0..serving.len()).filter(|node| serving[*node].0 != *victim).cycle() {
             if cut.elapsed() >= FAILOVER_TIMEOUT {
                 break;
             }
@@ -292,7 +305,7 @@ impl<'a> Trial<'a> {
                 break;
             }
         }
-        self.cluster.cut_off(count - 1, false).await?;
+        self.cluster.cut_off(position, false).await?;
         let began = Instant::now();
         wait_until_recovered(self.cluster, self.within).await?;
         let whole =
@@ -303,7 +316,7 @@ impl<'a> Trial<'a> {
                 "{:.0} s after {} was cut off from the other nodes, writes through them still {}. If the system should survive the loss of one \
                  node, check its timeouts; {whole}",
                 FAILOVER_TIMEOUT.as_secs_f64(),
-                self.cluster.node_names()[count - 1],
+                victim,
                 describe_outcome(&other)
             )),
         }

@@ -4,8 +4,10 @@
 //! | --- | --- |
 //! | `{node}`, `{number}` | the node's name, `n1`, and number, from 1 |
 //! | `{address}`, `{port}` | its IP address, and its client port |
-//! | `{first}` | the IP address of the first node |
-//! | `{nodes}`, `{majority}` | the cluster size and the quorum size |
+//! | `{role}`, `{group}` | the names of its role and its group; empty without roles |
+//! | `{group-number}`, `{member}` | the number of its group in the role, and its own in the group, from 1 |
+//! | `{first}` | the IP address of the first node of its group, which without roles is the cluster |
+//! | `{nodes}`, `{majority}` | the size of its group, and of a quorum of it |
 //! | `{directory}`, `{data}` | its directory, and the directory for its durable data |
 //! | `{program}` | the path of its program |
 //! | `{system}` | the directory of the description |
@@ -29,7 +31,11 @@ use labrys_workloads::register::RegisterOp;
 
 use super::Description;
 
-const NODE_VARIABLES: [&str; 14] = [
+const NODE_VARIABLES: [&str; 18] = [
+    "role",
+    "group",
+    "group-number",
+    "member",
     "node",
     "number",
     "address",
@@ -82,6 +88,11 @@ impl Variables {
     pub fn set_words(&mut self, name: &str, words: &[String]) {
         let filled = self.fill_line(words);
         self.words.insert(name.to_owned(), filled);
+    }
+
+    /// Returns the names and values of all variables that expand to one argument.
+    pub(super) fn texts(&self) -> Vec<(&str, &str)> {
+        self.texts.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
     }
 
     /// Expands the variables in `text`. O(length × variables).

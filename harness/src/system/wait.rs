@@ -21,6 +21,11 @@ pub async fn set_up_and_start(cluster: &Cluster, within: Duration) -> Result<()>
         return wait_until_ready(cluster, within).await;
     }
     for node in 0..cluster.node_names().len() {
+        if node > 0 && cluster.members[node - 1].order < cluster.members[node].order {
+            for earlier in 0..node {
+                wait(cluster, "ready for the next role", within, || cluster.is_up(earlier)).await?;
+            }
+        }
         cluster.set_up(node).await?;
         cluster.start(node).await?;
         if cluster.system.description.one_by_one {

@@ -124,6 +124,7 @@ pub(crate) fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
         Fault::Application { .. } => &application::Application,
         Fault::Membership { .. } => &membership::Membership,
         Fault::Resource { fault, .. } => fault.injector(),
+        Fault::Restart { data: RestartData::Intact, .. } => &restart::GracefulRestart,
         Fault::Restart { .. } => &restart::Restart,
     }
 }
@@ -298,7 +299,9 @@ impl Fault<Nodes> {
     pub(crate) fn holds_down(&self) -> bool {
         matches!(
             self,
-            Fault::Kill { .. } | Fault::PowerCut { .. } | Fault::Restart { data: RestartData::Empty, .. }
+            Fault::Kill { .. }
+                | Fault::PowerCut { .. }
+                | Fault::Restart { data: RestartData::Empty | RestartData::Intact, .. }
         )
     }
 
@@ -306,7 +309,7 @@ impl Fault<Nodes> {
     pub fn corrupted_nodes(&self) -> Vec<&str> {
         match self {
             Fault::Disk { fault, .. } if fault.is_corruption() => self.nodes(),
-            Fault::Restart { .. } => self.nodes(),
+            Fault::Restart { data: RestartData::Empty | RestartData::Stale, .. } => self.nodes(),
             _ => Vec::new(),
         }
     }

@@ -1,6 +1,7 @@
 //! Restarts with an empty or stale data directory, as when an operator replaces a disk or restores a VM snapshot under the old
-//! identity.
+//! identity; and graceful restarts, as during a deployment.
 //!
+//! - *intact*: the daemon gets SIGTERM when the fault starts, and SIGKILL if it does not exit in time. It is down until the fault ends.
 //! - *empty*: the daemon is killed and its data directory is wiped when the fault starts. The node stays down until the fault
 //!   ends.
 //! - *stale*: when the fault starts, the daemon is paused while its data directory is copied. When it ends, the daemon is killed
@@ -39,6 +40,8 @@ pub enum RestartData {
     Empty,
     /// The data that it had when the fault started.
     Stale,
+    /// Its own data, after a graceful shutdown.
+    Intact,
 }
 
 impl fmt::Display for RestartData {
@@ -46,6 +49,7 @@ impl fmt::Display for RestartData {
         formatter.write_str(match self {
             RestartData::Empty => "without its data",
             RestartData::Stale => "on old data",
+            RestartData::Intact => "gracefully",
         })
     }
 }
@@ -63,7 +67,42 @@ pub(super) const KINDS: &[KindSpec] = &[
         |_, chooser| Some(Fault::Restart { target: chooser.or(Target::One), data: RestartData::Stale }),
     )
     .with_stream("restart-old"),
+    KindSpec::new("restart-graceful", "processes are asked to exit (SIGTERM) and are restarted (real nodes only)", |rng, chooser| {
+        Some(Fault::Restart { target: chooser.any(rng)?, data: RestartData::Intact })
+    }),
 ];
+
+/// A graceful shutdown, followed by a restart.
+pub(super) struct GracefulRestart;
+
+impl Injector for GracefulRestart {
+    fn check(&self, node: &Node<'_>) -> StepResult {
+        node.daemon().map(drop)
+    }
+
+    fn apply(&self, node: &Node<'_>) -> StepResult {
+        let Some((process, state)) = node.living()? else {
+            node.record(Effect::NoProcess);
+            return Ok(());
+        };
+        // A paused process cannot handle the signal.
+        let has_exited = state == ProcessState::Running
+            && (!node.signal(process, Signal::Terminate)? || node.wait_for_exit(process).is_ok());
+        node.kill()?;
+        let words =
+            if has_exited { "exited after SIGTERM" } else { "did not exit after SIGTERM, and was killed" };
+        node.record(Effect::Other { words: words.to_owned(), is_effect: true });
+        Ok(())
+    }
+
+    fn verify(&self, node: &Node<'_>) -> StepResult {
+        node.verify_down()
+    }
+
+    fn undo(&self, node: &Node<'_>) -> StepResult {
+        node.restart()
+    }
+}
 
 pub(super) struct Restart;
 

@@ -30,6 +30,31 @@ pub struct View {
     pub failpoints: Vec<Failpoint>,
     /// Nodes whose data an earlier fault corrupted or replaced.
     pub corrupted: Vec<String>,
+    /// The replication groups of a system with roles; otherwise empty.
+    pub groups: Vec<Group>,
+}
+
+/// Nodes that share a leader and a majority.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    /// Its name in targets: `shard-2`.
+    pub name: String,
+    /// The name of its role, which targets all groups of that role: `shard`.
+    pub role: String,
+    /// The names of its nodes.
+    pub nodes: Vec<String>,
+}
+
+impl View {
+    fn positions(&self, group: &Group) -> Positions {
+        (0..self.nodes.len()).filter(|position| group.nodes.contains(&self.nodes[*position])).collect()
+    }
+
+    /// Returns the nodes of a random group with at least `size` nodes. Draws no random number in a system without groups.
+    fn random_group(&self, size: usize, rng: &mut Rng) -> Option<Positions> {
+        let groups: Vec<&Group> = self.groups.iter().filter(|group| group.nodes.len() >= size).collect();
+        groups.choose(rng).map(|group| self.positions(group))
+    }
 }
 
 /// Resolves a run's faults in start order, and keeps the state that later ones depend on.
@@ -75,6 +100,8 @@ impl Resolver {
 ///   `leader + one` may be the leader alone, while `leader + one of followers` is two nodes. A combination may be empty:
 ///   `leader & followers`.
 /// - [`Target::Named`] and [`Target::Numbers`] ignore names and numbers that do not exist.
+/// - In a system with groups, [`Target::Minority`] and [`Target::Majority`] are those of one random group. Half of the partitions
+///   without a target split one group, and leave the other nodes connected to both sides.
 /// - In a sequence, [`Target::Leader`] is [the same for all steps](View::leader_of_sequence), and numbers count from it as `#1`.
 /// - Separating no nodes, or all of them, cuts nothing. Neither does partitioning a single node.
 /// - With fewer than three nodes, a bridge or a ring becomes halves.
@@ -246,12 +273,19 @@ fn sides(shape: &PartitionShape, view: &View, rng: &mut Rng) -> Sides {
         return Sides::Nothing;
     }
     let mut order = shuffled(count, rng);
+    if let Some(group) = view.random_group(2, rng).filter(|_| rng.random_bool(0.5)) {
+        order.retain(|position| group.contains(position));
+    }
+    let count = order.len();
     match shape {
         PartitionShape::Halves => split(&order, count / 2),
         PartitionShape::One => split(&order, 1),
         PartitionShape::MajorityMinority | PartitionShape::LeaderMinority => {
             if *shape == PartitionShape::LeaderMinority {
-                let leader = targets(&Target::Leader, view, rng);
+                let names = order.iter().map(|position| view.nodes[*position].clone()).collect();
+                let of_group = Target::Of(Quantity::Leader, Box::new(Target::Named(names)));
+                let leader =
+                    targets(if count == view.nodes.len() { &Target::Leader } else { &of_group }, view, rng);
                 order.sort_by_key(|position| !leader.contains(position));
             }
             let largest = largest_minority(count);
@@ -344,12 +378,12 @@ fn targets(target: &Target, view: &View, rng: &mut Rng) -> Positions {
     }
     let leaders = (0..count).filter(|position| view.leaders.contains(&view.nodes[*position])).collect();
     let leader = view.leader_of_sequence;
-    Choice { nodes: &view.nodes, leaders, leader, first: leader.unwrap_or(0), rng }.of(target)
+    Choice { view, leaders, leader, first: leader.unwrap_or(0), rng }.of(target)
 }
 
 /// The state for resolving one target.
 struct Choice<'a> {
-    nodes: &'a [String],
+    view: &'a View,
     /// The known leaders.
     leaders: Vec<usize>,
     /// The leader, once chosen, for all parts of the target.
@@ -361,9 +395,15 @@ struct Choice<'a> {
 
 impl Choice<'_> {
     fn of(&mut self, target: &Target) -> Positions {
-        let count = self.nodes.len();
+        let count = self.view.nodes.len();
         let all = || -> Positions { (0..count).collect() };
         match target {
+            Target::Minority | Target::Majority if let Some(group) = self.view.random_group(1, self.rng) => {
+                self.some_of(
+                    if *target == Target::Minority { Quantity::Minority } else { Quantity::Majority },
+                    group,
+                )
+            }
             Target::One => self.some_of(Quantity::One, all()),
             Target::Minority => self.some_of(Quantity::Minority, all()),
             Target::Majority if count >= 3 => self.some_of(Quantity::Majority, all()),
@@ -378,7 +418,13 @@ impl Choice<'_> {
             Target::Followers if self.leaders.is_empty() => some(count - 1, count, self.rng),
             Target::Followers => (0..count).filter(|position| !self.leaders.contains(position)).collect(),
             Target::Named(named) => {
-                (0..count).filter(|position| named.contains(&self.nodes[*position])).collect()
+                let groups = self
+                    .view
+                    .groups
+                    .iter()
+                    .filter(|group| named.contains(&group.name) || named.contains(&group.role));
+                let nodes = (0..count).filter(|position| named.contains(&self.view.nodes[*position]));
+                nodes.chain(groups.flat_map(|group| self.view.positions(group))).collect()
             }
             Target::Numbers(numbers) => {
                 let known = numbers.iter().filter(|number| (1..=count).contains(number));
@@ -406,16 +452,22 @@ impl Choice<'_> {
         }
         let leader = match self.leaders.choose(self.rng) {
             Some(leader) => *leader,
-            None => some(1, self.nodes.len(), self.rng).first().copied().unwrap_or(0),
+            None => some(1, self.view.nodes.len(), self.rng).first().copied().unwrap_or(0),
         };
         self.leader = Some(leader);
         leader
     }
 
     fn some_of(&mut self, quantity: Quantity, of: Positions) -> Positions {
-        let count = self.nodes.len();
+        let group = self.view.groups.iter().find(|group| of.is_subset(&self.view.positions(group)));
+        let count = group.map_or(self.view.nodes.len(), |group| group.nodes.len());
         let how_many = match quantity {
             _ if of.is_empty() => return of,
+            Quantity::Leader => {
+                let leaders: Positions =
+                    self.leaders.iter().copied().filter(|leader| of.contains(leader)).collect();
+                return self.some_of(Quantity::One, if leaders.is_empty() { of } else { leaders });
+            }
             Quantity::One => 1,
             Quantity::Minority => self.rng.random_range(1..=largest_minority(count).min(of.len())),
             Quantity::Majority => {

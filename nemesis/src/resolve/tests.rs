@@ -335,3 +335,35 @@ fn the_steps_of_a_sequence_count_from_the_node_that_led_when_it_began() {
     let without_leader: BTreeSet<String> = (0..20).map(|_| paused("leader", Some(30), &[])).collect();
     assert_eq!(without_leader.len(), 1, "{without_leader:?}");
 }
+
+#[test]
+fn targets_name_roles_and_groups_and_majorities_are_those_of_a_group() {
+    let names = |numbers: std::ops::Range<u8>| numbers.map(|number| format!("n{number}")).collect::<Vec<_>>();
+    let group = |name: &str, role: &str, numbers| Group {
+        name: name.to_owned(),
+        role: role.to_owned(),
+        nodes: names(numbers),
+    };
+    let groups = vec![
+        group("shard-1", "shard", 1..4),
+        group("shard-2", "shard", 4..7),
+        group("gateway", "gateway", 7..8),
+    ];
+    let view = View {
+        nodes: names(1..8),
+        leaders: vec!["n2".to_owned(), "n6".to_owned()],
+        groups,
+        ..View::default()
+    };
+    let outcomes = |target: &str| {
+        let chosen = |seed| chosen_nodes(&target.parse().unwrap(), &view, &mut Seed(seed).rng()).join(" ");
+        Vec::from_iter((0..200).map(chosen).collect::<BTreeSet<String>>())
+    };
+    assert_eq!(outcomes("gateway"), ["n7"]);
+    assert_eq!(outcomes("shard without shard-1"), ["n4 n5 n6"]);
+    assert_eq!(outcomes("leader of shard-2"), ["n6"]);
+    assert_eq!(outcomes("leader of shard"), ["n2", "n6"]);
+    assert_eq!(outcomes("majority of shard-1"), ["n1 n2", "n1 n3", "n2 n3"]);
+    assert_eq!(outcomes("minority"), names(1..8));
+    assert_eq!(outcomes("majority"), ["n1 n2", "n1 n3", "n2 n3", "n4 n5", "n4 n6", "n5 n6", "n7"]);
+}

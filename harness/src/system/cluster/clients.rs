@@ -11,14 +11,14 @@ use labrys_workloads::{ClientFactory, Op, Outcome};
 use tokio::task::JoinSet;
 
 use super::health::CHECK_TIMEOUT;
-use super::{Cluster, Readiness};
+use super::{Cluster, Readiness, join_existing};
 use crate::config::{ConfigError, invalid};
 use crate::system::{ClientKind, Endpoints, System, Variables};
 
 impl Cluster {
     /// Returns clients that connect to `address` instead of any node.
     pub(crate) fn clients_at(&self, address: SocketAddr) -> Result<Arc<dyn ClientFactory>, ConfigError> {
-        let addresses = vec![address.to_string(); self.addresses.len()];
+        let addresses = vec![address.to_string(); self.endpoints.addresses.len()];
         let mut endpoints = Endpoints { addresses, ..self.endpoints.clone() };
         for of_node in &mut endpoints.variables {
             of_node.set("address", address.ip().to_string());
@@ -38,7 +38,7 @@ impl Cluster {
         }
         let mut started = JoinSet::new();
         for thread in 0..threads {
-            let (clients, node) = (self.clients(), thread % self.addresses.len());
+            let (clients, node) = (self.clients(), thread % self.endpoints.addresses.len());
             started.spawn(async move {
                 let mut client = clients.open(0, node).await.ok()?;
                 client.invoke(&Op::new("read", Value::Nil).on_key(Value::Int(0)), read_timeout).await;
@@ -51,13 +51,12 @@ impl Cluster {
 
     /// Performs an unrecorded read through each node.
     pub(super) async fn read_through_each_node(&self) -> Readiness {
-        for (node, name) in self.node_names().iter().enumerate() {
+        for (node, (name, address)) in self.client_nodes().iter().enumerate() {
             let mut client = self.clients.open(0, node).await.map_err(|error| error.to_string())?;
             let read = Op::new("read", Value::Nil).on_key(Value::Int(0));
             match client.invoke(&read, CHECK_TIMEOUT).await {
                 Outcome::Ok(_) => client.close().await,
                 Outcome::Fail { error } | Outcome::Info { error } => {
-                    let address = &self.addresses[node];
                     let log = match self.system.description.client {
                         ClientKind::Program(_) => " (the client's standard error is in clients.log)",
                         ClientKind::Protocol { .. } => "",
@@ -84,7 +83,13 @@ pub(super) fn clients_of(
                 variables.set("system", system.directory.to_string_lossy());
                 let words = &system.description.words;
                 words.iter().for_each(|(name, words)| variables.set_words(name, words));
-                ProgramCommand { address: address.clone(), command: variables.fill_line(command) }
+                let directories = join_existing(&system.description.program_directories);
+                let path = format!("PATH={directories}:{}", std::env::var("PATH").unwrap_or_default());
+                let prefix = if directories.is_empty() { Vec::new() } else { vec!["env".to_owned(), path] };
+                ProgramCommand {
+                    address: address.clone(),
+                    command: [prefix, variables.fill_line(command)].concat(),
+                }
             };
             let commands = endpoints.addresses.iter().zip(&endpoints.variables).map(of_node).collect();
             Ok(Arc::new(Programs::new(commands, system.directory.clone(), clients_log.to_owned())))

@@ -34,7 +34,7 @@ impl Cluster {
     /// Expands a command for `node`. Like clients, it runs in the description's directory.
     pub(super) fn line(&self, node: usize, line: &[String]) -> CommandLine {
         let directories = join_existing(&self.system.description.program_directories);
-        let variables = &self.endpoints.variables[node];
+        let variables = &self.variables[node];
         CommandLine {
             words: variables.fill_line(line),
             directory: variables.fill("{system}"),
@@ -44,7 +44,7 @@ impl Cluster {
 
     /// Expands a `prepare` command. Like the daemon, it runs in the node's directory.
     pub(super) fn preparing_line(&self, node: usize, line: &[String]) -> CommandLine {
-        let directory = self.endpoints.variables[node].fill("{directory}");
+        let directory = self.variables[node].fill("{directory}");
         CommandLine { directory, ..self.line(node, line) }
     }
 }

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::Cluster;
 use super::commands::{CommandLine, LeadsCommand, is_missing};
+use crate::system::roles::Member;
 use crate::system::watcher::{self, Watcher};
 use crate::system::{NodeStatus, Observation, Processes, Protocol, StatusSource, Unhealthy, agreement};
 
@@ -125,35 +126,54 @@ impl Cluster {
     /// Checks that the `ready` command succeeds on `node` or, without one, that the node accepts connections.
     pub(crate) async fn is_up(&self, node: usize) -> Result<Readiness> {
         self.ensure_not_crashed().await?;
-        match &self.system.description.ready {
+        match &self.members[node].description.ready {
             Some(ready) => self.succeeds(node..node + 1, ready).await,
             None => self.accepts_connections(node..node + 1).await,
         }
     }
 
-    /// Checks that the `ready` command succeeds on every node or, without one, that every node serves a read.
+    /// Checks that every node is up, and that those without a `ready` command serve a read if they have clients.
     async fn serves(&self) -> Result<Readiness> {
-        match &self.system.description.ready {
-            Some(ready) => self.succeeds(0..self.addresses.len(), ready).await,
-            None => Ok(self.read_through_each_node().await),
-        }
-    }
-
-    /// Checks that the `leads` command, if any, succeeds on exactly one node. After a partition, a deposed leader may
-    /// not have noticed yet.
-    async fn has_one_leader(&self) -> Result<Readiness> {
-        let Some(leads) = &self.system.description.leads else { return Ok(Ok(())) };
-        let mut leaders = Vec::new();
-        for (node, name) in self.node_names().into_iter().enumerate() {
-            if self.succeeds(node..node + 1, leads).await?.is_ok() {
-                leaders.push(name);
+        let is_checked_by_read =
+            |member: &Member| member.serves_clients && member.description.ready.is_none();
+        for node in (0..self.members.len()).filter(|node| !is_checked_by_read(&self.members[*node])) {
+            if let Err(missing) = self.is_up(node).await? {
+                return Ok(Err(missing));
             }
         }
-        Ok(match leaders.len() {
-            1 => Ok(()),
-            0 => Err("no node is the leader".to_owned()),
-            _ => Err(format!("{} are leaders at the same time", leaders.join(" and "))),
+        Ok(if self.members.iter().any(is_checked_by_read) {
+            self.read_through_each_node().await
+        } else {
+            Ok(())
         })
+    }
+
+    /// Checks that in each group the `leads` command, if any, succeeds on exactly one node. After a partition, a deposed leader may
+    /// not have noticed yet.
+    async fn has_one_leader(&self) -> Result<Readiness> {
+        let (names, nodes) = (self.node_names(), Vec::from_iter(self.members.iter().enumerate()));
+        for group in nodes.chunk_by(|(_, a), (_, b)| a.group == b.group) {
+            let Member { description, group: name, .. } = group[0].1;
+            let Some(leads) = &description.leads else { continue };
+            let mut leaders = Vec::new();
+            for &(node, _) in group {
+                if self.succeeds(node..node + 1, leads).await?.is_ok() {
+                    leaders.push(names[node].as_str());
+                }
+            }
+            let of_group = if name.is_empty() { String::new() } else { format!(" of {name}") };
+            match leaders.len() {
+                1 => {}
+                0 => return Ok(Err(format!("no node is the leader{of_group}"))),
+                _ => {
+                    return Ok(Err(format!(
+                        "{} are leaders{of_group} at the same time",
+                        leaders.join(" and ")
+                    )));
+                }
+            }
+        }
+        Ok(Ok(()))
     }
 
     /// Checks that a command succeeds on each of `nodes`. Fails if its program is missing.
@@ -185,14 +205,16 @@ impl Cluster {
     /// Returns the node's status source, if it has one.
     fn source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
         self.protocol_source(node).or_else(|| {
-            let line = self.line(node, self.system.description.leads.as_ref()?);
+            let line = self.line(node, self.members[node].description.leads.as_ref()?);
             let host = Arc::clone(&self.processes.nodes[node].host);
             Some(Box::new(LeadsCommand { host, line, last: None }))
         })
     }
 
     fn protocol_source(&self, node: usize) -> Option<Box<dyn StatusSource>> {
-        let protocol: &dyn Protocol = &**self.system.protocol.as_ref()?;
+        // A protocol's terms and digests are those of a single group.
+        let protocol: &dyn Protocol =
+            &**self.system.protocol.as_ref().filter(|_| self.system.description.roles.is_empty())?;
         protocol.status(&self.addresses[node], self.observer_address)
     }
 

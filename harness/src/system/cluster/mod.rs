@@ -13,11 +13,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Result, anyhow};
-use labrys_nemesis::{DaemonSpec, Host};
+use labrys_nemesis::{DaemonSpec, Group, Host, NodeCommand};
 use labrys_workloads::ClientFactory;
 
 use super::fresh_keys::FreshKeys;
 use super::node::{all_options, daemon_spec, data_directory, extra_arguments, variables_of};
+use super::roles::Member;
 use super::watcher::Watcher;
 use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, System, Variables};
 use clients::clients_of;
@@ -32,6 +33,10 @@ pub use health::{ClusterSignals, Readiness};
 pub struct Cluster {
     pub(super) system: System,
     processes: Arc<Processes>,
+    /// The place of each node, and its variables.
+    pub(super) members: Vec<Member>,
+    variables: Vec<Variables>,
+    /// The nodes that serve clients.
     endpoints: Endpoints,
     clients_log: PathBuf,
     addresses: Vec<String>,
@@ -60,25 +65,39 @@ impl Cluster {
         let description = &system.description;
         let refused = |detail: String| anyhow!("{}: {detail}", system.name);
         let options = all_options(description, &settings.options).map_err(refused)?;
-        let variables = variables_of(system, &hosts, settings, &options);
+        let members = description.members(hosts.len());
+        if members.len() != hosts.len() {
+            return Err(refused(format!(
+                "its roles have {} nodes, not {}. Remove --nodes",
+                members.len(),
+                hosts.len()
+            )));
+        }
+        let variables = variables_of(system, &members, &hosts, settings, &options);
         let addresses: Vec<String> = hosts
             .iter()
             .enumerate()
             .map(|(node, (host, _))| {
-                SocketAddr::new(host.address(), settings.port(node, description)).to_string()
+                SocketAddr::new(host.address(), settings.port(node, &members[node].description)).to_string()
             })
             .collect();
         let extra = |variables: &Variables| extra_arguments(description, settings, &options, variables);
-        let place = |((host, directory), variables): ((Arc<dyn Host>, PathBuf), &Variables)| {
+        let place = |(node, (host, directory)): (usize, (Arc<dyn Host>, PathBuf))| {
+            let variables = &variables[node];
             let spec =
-                daemon_spec(system, settings, &directory, variables, &extra(variables)).map_err(refused)?;
+                daemon_spec(system, &members[node], settings, &directory, variables, &extra(variables))
+                    .map_err(refused)?;
             let data_directory = data_directory(&directory, settings);
             Ok(NodeProcess { host, data_directory, directory, spec })
         };
-        let places: Result<Vec<NodeProcess>> = hosts.into_iter().zip(&variables).map(place).collect();
+        let places: Result<Vec<NodeProcess>> = hosts.into_iter().enumerate().map(place).collect();
         let seed = settings.running.as_ref().map_or(settings.seed, |running| running.seed);
         let consistency = settings.consistency.clone();
-        let endpoints = Endpoints { addresses: addresses.clone(), options, consistency, variables, seed };
+        let serving = (0..members.len()).filter(|node| members[*node].serves_clients);
+        let (served_at, served_with) =
+            serving.map(|node| (addresses[node].clone(), variables[node].clone())).unzip();
+        let endpoints =
+            Endpoints { addresses: served_at, options, consistency, variables: served_with, seed };
         let clients = clients_of(system, &endpoints, &settings.clients_log)?;
         let clients = match &settings.running {
             Some(running) => FreshKeys::over(clients, running.seed),
@@ -87,6 +106,8 @@ impl Cluster {
         Ok(Cluster {
             processes: Arc::new(Processes { nodes: places?, exits: description.exits.clone() }),
             system: system.clone(),
+            members,
+            variables,
             endpoints,
             clients_log: settings.clients_log.clone(),
             addresses,
@@ -126,6 +147,22 @@ impl Cluster {
         self.processes.nodes.iter().map(|place| place.host.name().to_owned()).collect()
     }
 
+    /// Returns the name and the address of each node that serves clients. Clients identify a node by its index in this list.
+    pub fn client_nodes(&self) -> Vec<(String, String)> {
+        let nodes = self.node_names().into_iter().zip(self.addresses.clone()).zip(&self.members);
+        nodes.filter(|(_, member)| member.serves_clients).map(|(node, _)| node).collect()
+    }
+
+    /// Returns the replication groups; nothing for a system without roles.
+    pub fn groups(&self) -> Vec<Group> {
+        self.system.description.groups(&self.node_names())
+    }
+
+    /// Expands the variables of `node` in a command of the user's.
+    pub(crate) fn expand(&self, node: usize, command: &NodeCommand) -> NodeCommand {
+        command.filled(&self.variables[node].texts())
+    }
+
     /// Returns how the node's daemon is started. The nemesis uses this for restarts.
     pub fn daemon_spec(&self, node: usize) -> DaemonSpec {
         self.processes.nodes[node].spec.clone()
@@ -138,8 +175,7 @@ impl Cluster {
 
     /// Prepares `node` for its first start: creates its directories and files, and runs the `prepare` commands.
     pub async fn set_up(&self, node: usize) -> Result<()> {
-        let description = &self.system.description;
-        let variables = &self.endpoints.variables[node];
+        let (description, variables) = (&self.members[node].description, &self.variables[node]);
         let files: Vec<(String, String)> = description
             .files
             .iter()

@@ -1,0 +1,225 @@
+//! [`Role`]: a kind of node in a system whose nodes differ, such as gateways, shards and a coordinator.
+//!
+//! A role has `groups` groups of `count` nodes each. A group is the unit of replication: it has its own leader and its own majority.
+//! Nodes are numbered in the order in which they start: by the role's `order`, then by its name.
+
+use std::collections::BTreeMap;
+
+use labrys_nemesis::{Group, is_reserved};
+use serde::Deserialize;
+
+use super::Description;
+
+/// A kind of node. A field that is missing has the value at the top of the description.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub struct Role {
+    /// The number of nodes in each group.
+    #[serde(default = "one")]
+    pub count: usize,
+    /// The number of groups. Several are named `ROLE-1`, `ROLE-2` and so on.
+    #[serde(default = "one")]
+    pub groups: usize,
+    /// Roles start in ascending order, each once the nodes of all earlier ones are up.
+    #[serde(default)]
+    pub order: i64,
+    /// Whether clients connect to these nodes. If no role says so, they connect to all.
+    #[serde(default)]
+    pub clients: bool,
+    /// See [`Description::start`].
+    pub start: Option<Vec<String>>,
+    /// See [`Description::port`].
+    pub port: Option<u16>,
+    /// See [`Description::ready`].
+    pub ready: Option<Vec<String>>,
+    /// See [`Description::leads`].
+    pub leads: Option<Vec<String>>,
+    /// See [`Description::prepare`].
+    pub prepare: Option<Vec<Vec<String>>>,
+    /// Further files; see [`Description::files`].
+    #[serde(default)]
+    pub files: BTreeMap<String, String>,
+    /// Further variables; see [`Description::environment`].
+    #[serde(default)]
+    pub environment: BTreeMap<String, String>,
+}
+
+fn one() -> usize {
+    1
+}
+
+/// Maximum number of nodes in all roles together; the limit of `--nodes` applies too.
+const MAX_NODES: usize = 1_000;
+
+/// A node's place in the cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Member {
+    /// The name of its role; empty in a system without roles.
+    pub role: String,
+    /// The name of its group, which is that of its role if there is only one group.
+    pub group: String,
+    /// The number of its group within the role, from 1.
+    pub group_number: usize,
+    pub order: i64,
+    pub serves_clients: bool,
+    /// The description with the role's fields in place of the common ones.
+    pub description: Description,
+}
+
+impl Description {
+    /// Returns the number of nodes that the roles have together; `None` without roles.
+    pub fn node_count(&self) -> Option<usize> {
+        let counts = self.roles.values().map(|role| role.count.saturating_mul(role.groups));
+        counts.reduce(usize::saturating_add)
+    }
+
+    /// Returns the place of each node. `nodes` is the size of a cluster without roles.
+    pub(super) fn members(&self, nodes: usize) -> Vec<Member> {
+        let has_frontend = self.roles.values().any(|role| role.clients);
+        let mut members = Vec::new();
+        for (name, role) in &self.roles {
+            for group_number in 1..=role.groups {
+                let group = if role.groups == 1 { name.clone() } else { format!("{name}-{group_number}") };
+                let (order, serves_clients) = (role.order, role.clients || !has_frontend);
+                let member = Member {
+                    role: name.clone(),
+                    group,
+                    group_number,
+                    order,
+                    serves_clients,
+                    description: self.of_role(role),
+                };
+                members.extend(std::iter::repeat_n(member, role.count));
+            }
+        }
+        members.sort_by_key(|member| member.order);
+        let (role, group) = Default::default();
+        let plain = Member {
+            role,
+            group,
+            group_number: 1,
+            order: 0,
+            serves_clients: true,
+            description: self.clone(),
+        };
+        if members.is_empty() { vec![plain; nodes] } else { members }
+    }
+
+    /// Returns the groups, given the names of all nodes; nothing without roles.
+    pub fn groups(&self, nodes: &[String]) -> Vec<Group> {
+        let members = self.members(0);
+        let named: Vec<(&Member, &String)> = members.iter().zip(nodes).collect();
+        let group = |members: &[(&Member, &String)]| Group {
+            name: members[0].0.group.clone(),
+            role: members[0].0.role.clone(),
+            nodes: members.iter().map(|(_, node)| (*node).clone()).collect(),
+        };
+        named.chunk_by(|a, b| a.0.group == b.0.group).map(group).collect()
+    }
+
+    /// Returns one description for each role, or this one if there are no roles.
+    pub(super) fn of_each_role(&self) -> Vec<Description> {
+        match self.roles.is_empty() {
+            true => vec![self.clone()],
+            false => self.roles.values().map(|role| self.of_role(role)).collect(),
+        }
+    }
+
+    fn of_role(&self, role: &Role) -> Description {
+        let Role { start, port, ready, leads, prepare, files, environment, .. } = role.clone();
+        let mut description = Description { roles: BTreeMap::new(), ..self.clone() };
+        description.start = start.unwrap_or(description.start);
+        description.port = port.unwrap_or(description.port);
+        description.ready = ready.or(description.ready);
+        description.leads = leads.or(description.leads);
+        description.prepare = prepare.unwrap_or(description.prepare);
+        description.files.extend(files);
+        description.environment.extend(environment);
+        description
+    }
+
+    pub(super) fn check_roles(&self) -> Result<(), String> {
+        for (name, role) in &self.roles {
+            let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+            if !is_word || is_reserved(name) || name.ends_with(|c: char| c.is_ascii_digit()) {
+                return Err(format!(
+                    "`roles.{name}`: use a name of letters, digits and `-` that ends in a letter and is not a target such as `leader`"
+                ));
+            }
+            if role.count == 0 || role.groups == 0 || self.node_count() > Some(MAX_NODES) {
+                return Err(format!(
+                    "`roles.{name}`: `count` and `groups` must be at least 1, and all roles together at most {MAX_NODES} nodes"
+                ));
+            }
+            self.of_role(role).check_node().map_err(|problem| format!("`roles.{name}`: {problem}"))?;
+        }
+        let members = self.members(0);
+        for (name, wanted) in self.lists.iter().filter_map(|(name, list)| Some((name, list.role.as_ref()?))) {
+            if !members.iter().any(|member| member.is_in(wanted)) {
+                let known: Vec<&str> = self.roles.keys().map(String::as_str).collect();
+                return Err(format!(
+                    "`lists.{name}`: unknown role `{wanted}`. The roles are: {}",
+                    known.join(", ")
+                ));
+            }
+        }
+        match (self.defaults.nodes, self.node_count()) {
+            (Some(nodes), Some(count)) if nodes != count => {
+                Err(format!("`defaults.nodes` is {nodes}, but the roles have {count} nodes. Remove it"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Member {
+    /// Returns whether `name` is its role or its group.
+    pub fn is_in(&self, name: &str) -> bool {
+        self.role == name || self.group == name
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    const ROLES: &str = "summary = 'a'\nclient = 'x'\nport = 1\n\
+        [roles.gateway]\nstart = ['gateway']\nport = 2\norder = 1\nclients = true\n\
+        [roles.shard]\nstart = ['shard']\ncount = 2\ngroups = 2\n";
+
+    fn parse(text: &str) -> Result<Description, String> {
+        Description::parse(text, Path::new("s.toml")).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn nodes_are_numbered_in_order_of_start_and_inherit_missing_fields() {
+        let description = parse(ROLES).expect("valid");
+        let members = description.members(0);
+        let place = |member: &Member| {
+            format!("{} {} {}", member.group, member.description.port, member.serves_clients)
+        };
+        let expected =
+            ["shard-1 1 false", "shard-1 1 false", "shard-2 1 false", "shard-2 1 false", "gateway 2 true"];
+        assert_eq!(members.iter().map(place).collect::<Vec<_>>(), expected);
+        assert_eq!(description.defaults.nodes, Some(5));
+    }
+
+    #[test]
+    fn mistakes_in_roles_are_named() {
+        for (old, new, expected) in [
+            ("start = ['shard']", "", "`roles.shard`: `start` has no program"),
+            ("port = 1", "", "`roles.shard`: `port` is missing"),
+            ("['shard']", "['shard', '{grup}']", "`roles.shard`: `start`: unknown variable `{grup}`"),
+            ("roles.shard", "roles.leader", "`roles.leader`: use a name"),
+            ("count = 2", "count = 0", "at least 1"),
+            ("groups = 2", "[lists.all]\neach = 'x'\nrole = 'shards'", "unknown role `shards`"),
+            ("groups = 2", "[defaults]\nnodes = 7", "the roles have 3 nodes"),
+        ] {
+            let problem = parse(&ROLES.replace(old, new)).expect_err(expected);
+            assert!(problem.contains(expected), "{problem}");
+        }
+    }
+}

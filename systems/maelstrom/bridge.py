@@ -1,0 +1,112 @@
+"""Runs a Maelstrom node program, and carries the messages on its standard input and output over TCP.
+
+As in Maelstrom, messages between nodes may be delayed or lost, and are never duplicated.
+"""
+import itertools, json, os, queue, socket, socketserver, subprocess, sys, threading
+
+name, port, peers, system, command = sys.argv[1:]
+peers = dict(peer.split("=") for peer in peers.split(","))
+SERVICES = {"lin-kv", "seq-kv", "lww-kv", "lin-tso"}
+UNSUPPORTED = 78
+
+node = subprocess.Popen(
+    command, shell=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**os.environ, "EXAMPLE": f"{system}/example.py"}
+)
+node_lock = threading.Lock()
+outboxes = {peer: queue.Queue(10_000) for peer in peers}
+clients, client_numbers = {}, itertools.count(1)
+
+
+def encode(message):
+    return json.dumps(message).encode() + b"\n"
+
+
+def deliver(line):
+    with node_lock:
+        node.stdin.write(line)
+        node.stdin.flush()
+
+
+def send_to(peer):
+    """Sends the peer's messages. Those that queued up while it could not be reached are lost."""
+    outbox = outboxes[peer]
+    while True:
+        line = outbox.get()
+        try:
+            with socket.create_connection((peers[peer], port), timeout=1) as connection:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                # Reconnecting is quicker than TCP's back-off after a partition.
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000)
+                while True:
+                    connection.sendall(line)
+                    line = outbox.get()
+        except OSError:
+            while not outbox.empty():
+                outbox.get()
+
+
+class Connection(socketserver.StreamRequestHandler):
+    """Receives the messages of a peer or a client. A client gets its name here, so that no two share one."""
+
+    disable_nagle_algorithm = True
+
+    def handle(self):
+        client = f"c{list(peers).index(name) * 1_000_000 + next(client_numbers)}"
+        clients[client] = self.wfile
+        try:
+            for line in self.rfile:
+                if not line.endswith(b"\n"):
+                    break
+                message = {"src": client, **json.loads(line)}
+                if message["dest"] == name:
+                    deliver(encode(message))
+                else:
+                    route(line)
+        except OSError:
+            pass
+        finally:
+            del clients[client]
+
+
+def home_of(destination):
+    """Returns the node to which a client is connected, since any node may reply to it."""
+    number = destination[1:]
+    is_client = destination.startswith("c") and number.isdigit() and int(number) < len(peers) * 1_000_000
+    return list(peers)[int(number) // 1_000_000] if is_client else destination
+
+
+def route(line):
+    destination = json.loads(line)["dest"]
+    home = home_of(destination)
+    try:
+        if home == name != destination:
+            clients[destination].write(line)
+        else:
+            outboxes[home].put_nowait(line)
+    except (KeyError, OSError, ValueError, queue.Full):
+        pass  # The receiver is gone or too slow, so the message is lost.
+
+
+socketserver.ThreadingTCPServer.allow_reuse_address = socketserver.ThreadingTCPServer.daemon_threads = True
+socketserver.ThreadingTCPServer.request_queue_size = 128
+server = socketserver.ThreadingTCPServer((peers[name], int(port)), Connection)
+deliver(encode({"src": "c0", "dest": name, "body": {"type": "init", "msg_id": 0, "node_id": name, "node_ids": list(peers)}}))
+threading.Thread(target=server.serve_forever, daemon=True).start()
+for peer in peers:
+    threading.Thread(target=send_to, args=[peer], daemon=True).start()
+
+for line in filter(bytes.strip, node.stdout):
+    try:
+        message = json.loads(line)
+        destination, kind = message["dest"], message["body"].get("type")
+    except (AttributeError, KeyError, TypeError, ValueError):
+        print(f"the node program printed {line!r}, which is not a message. Write logs to standard error", file=sys.stderr)
+        sys.exit(UNSUPPORTED)
+    if destination in SERVICES:
+        print(f"the node program uses Maelstrom's service {destination}, which this bridge does not provide", file=sys.stderr)
+        sys.exit(UNSUPPORTED)
+    if kind == "init_ok":
+        open("initialized", "w").close()
+    else:
+        route(line)
+sys.exit(node.wait() or "the node program exited")

@@ -1,0 +1,69 @@
+//! Systems whose nodes differ: roles, groups, the targets that name them, and graceful restarts.
+
+mod common;
+
+use std::fs;
+use std::path::Path;
+
+use common::{Finished, INVALID, USAGE, root, run};
+use labrys_prerequisites::requires;
+use serde_json::Value;
+
+/// Runs the sample system with one fault. Its nodes are the directory n1, the shards n2 n3 and n4 n5, and the gateway n6.
+fn test(directory: &Path, durable: &str, fault: &str) -> Finished {
+    let system = root().join("tests/sample/sharded");
+    let campaign = format!(
+        "system = '{}'\noption = ['durable={durable}']\nswarm = false\ntime-limit = '3s'\nrate = 60\nconcurrency = 4\nkey-count = 4\nseed = 1\n\
+         faults = [{{ at-ms = 2000, duration-ms = 1500, {fault} }}]\n",
+        system.display()
+    );
+    fs::write(directory.join("campaign.toml"), campaign).unwrap();
+    run(directory, "test campaign.toml --json")
+}
+
+fn records(file: &Path) -> Vec<Value> {
+    fs::read_to_string(file).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[requires("python3")]
+#[test]
+fn killing_the_leader_of_one_shard_loses_its_unsaved_writes() {
+    let directory = tempfile::tempdir().unwrap();
+    let kill = "kind = 'kill', target = 'leader of shard-2'";
+    let broken = test(directory.path(), "at-exit", kill).expect_code(INVALID).run_directory();
+    assert_eq!(records(&broken.join("schedule.jsonl"))[0]["resolved"]["target"], serde_json::json!(["n4"]));
+    let control = test(directory.path(), "always", kill).expect_code(0).run_directory();
+    let events = records(&control.join("history.jsonl"));
+    let mut operations =
+        events.iter().filter(|event| event["process"].is_number() && event["kind"] == "ok").peekable();
+    assert!(operations.peek().is_some() && operations.all(|event| event["node"] == "n6"));
+}
+
+#[requires("python3")]
+#[test]
+fn a_graceful_restart_lets_the_nodes_save_their_data_and_is_no_crash() {
+    let directory = tempfile::tempdir().unwrap();
+    let restart = "kind = 'restart', data = 'intact', target = 'shard'";
+    let run = test(directory.path(), "at-exit", restart).expect_code(0).run_directory();
+    let fault = &records(&run.join("schedule.jsonl"))[0];
+    assert_eq!(fault["resolved"]["target"], serde_json::json!(["n2", "n3", "n4", "n5"]));
+    assert!(fault.to_string().contains("exited after SIGTERM"), "{fault}");
+}
+
+#[test]
+fn a_wrong_target_or_number_of_nodes_is_explained() {
+    let test = format!("test --system {}", root().join("tests/sample/sharded").display());
+    let directory = tempfile::tempdir().unwrap();
+    run(directory.path(), &format!("{test} --nemesis kill:shard-3"))
+        .expect_one_clear_error(USAGE, &["gateway, shard, shard-1, shard-2"]);
+    run(directory.path(), &format!("{test} --nodes 3")).expect_one_clear_error(USAGE, &["have 6 nodes"]);
+}
+
+#[requires("python3")]
+#[test]
+fn a_failing_command_of_a_campaign_is_reported_with_its_expanded_variables() {
+    let directory = tempfile::tempdir().unwrap();
+    let fault = "kind = 'application', command = { command = 'flush' }, target = 'directory' }]\ncommands.flush = ['ls', '{system}/{role}-tool']\n#";
+    test(directory.path(), "always", fault)
+        .expect_words(&["none took effect: ", "sample/sharded/directory-tool"]);
+}
