@@ -15,6 +15,7 @@
 //! | `fault-not-injected` | `{"fault": 3, "kind": "kill", "waited-for": "…"}` | a fault was skipped: its trigger did not occur, the nemesis was busy, or the outage budget was spent |
 //! | `retried-writes` | `12` | number of writes retried after an attempt with an unknown outcome; for reports only |
 //! | `clock` | `{"node": "n1", "offset-us": -1200}` | offset of n1's clock from its machine's, as measured by n1 |
+//! | `state` | `{"node": "n1", "name": "snapshot sent", "count": 2}` | how often n1 reached a state that a test should reach; may be 0 |
 //! | `finding` | `{"check": "log-matching", "validity": "invalid", "reason": "…"}` | result of a check that is possible only during the run, e.g. by a simulator oracle |
 //! | `run-started` | `{"unix-us": 1795232036000000, "version": "3.5.1"}` | first event of a real run, with the wall-clock time and the system's version; a simulated run begins with `leader` |
 //! | `stopped-early` | `{"what": "interrupted by SIGTERM after 6.0 s"}` | a signal or `--fail-fast` stopped the run before its time limit |

@@ -13,7 +13,10 @@ use labrys_testbed::{Machine, OBSERVER_ADDRESS, Testbed, Upload};
 use crate::config::{ATTACHED, ClockBy, SSH, TestConfig};
 use crate::faults::planned;
 use crate::run_directory::RunDirectory;
-use crate::system::{AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_programs, not_found};
+use crate::system::{
+    AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_other_version, find_programs,
+    not_found,
+};
 
 pub(crate) struct Deployment {
     pub testbed: Testbed,
@@ -114,6 +117,7 @@ fn set_up(
     let machines = testbed.machines.as_ref().filter(|_| config.testbed != ATTACHED);
     let settings = ClusterSettings {
         program: machines.and_then(|machines| machines.program.clone()).unwrap_or(program),
+        other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,
         options: config.option.clone(),
         consistency: config.consistency.clone(),
         defects: config.defect.clone(),

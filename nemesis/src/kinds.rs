@@ -143,7 +143,7 @@ impl FaultKind {
 
     /// Returns the family of its faults, or of the main faults of a sequence; `None` for `none`.
     pub fn family(&self) -> Option<Family> {
-        Family::ALL.into_iter().find(|family| self.name().starts_with(family.name()))
+        Family::ALL.into_iter().find(|family| family.kinds().iter().any(|kind| kind.name == self.name()))
     }
 
     /// Returns whether it generates several faults per window.

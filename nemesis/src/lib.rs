@@ -53,8 +53,8 @@ pub use evidence::{Effect, Evidence, Limit, LimitMechanism, NodeFailure, Observa
 pub use faketime::{ClockMechanism, LIBFAKETIME_FIX, Libfaketime, find_libfaketime};
 pub use faults::{
     CLIENTS, ClockChange, Cut, DiskFault, Family, Fault, Link, LinkFault, MembershipChange,
-    MemoryLimitRecord, Nodes, PartitionShape, PlannedCut, PowerLoss, ResourceFault, RestartData,
-    may_have_run_out_of_memory, memory_limits_file, remove_control_groups, try_partition,
+    MemoryLimitRecord, Nodes, OTHER_VERSION, PartitionShape, PlannedCut, PowerLoss, ResourceFault,
+    RestartData, may_have_run_out_of_memory, memory_limits_file, remove_control_groups, try_partition,
     why_unsupported_by_machine_clock,
 };
 pub use host::{DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal};

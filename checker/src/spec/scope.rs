@@ -1,13 +1,13 @@
 //! What a verdict assumes, and what it leaves unchecked, as sentences for people. O(n).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use labrys_history::{Completion, FOUND, History, Operation, Process, code, is_read};
 
 use super::question::{Property, Question};
 use super::{CheckSpec, Compare, NilRead};
 use crate::Checker as _;
-use crate::invariants::{NODE_INVARIANTS, ONE_LEADER_PER_TERM, REPLICAS_AGREE};
+use crate::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
 use crate::linearizable::{INITIAL, NEVER_OBSERVED};
 use crate::models::FencedRegister;
 use crate::transactions::Isolation;
@@ -161,6 +161,7 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
     }
     if question.is_run {
         gaps.extend(hidden_node_state(history, verdict));
+        gaps.extend(unreached_states(history));
     } else if verdict.validity == Validity::Valid {
         gaps.extend(unobserved(history, question));
     }
@@ -181,8 +182,19 @@ fn metadata(history: &History, spec: &CheckSpec) -> Option<String> {
         .then(|| format!("fields that are metadata in Jepsen's formats: {}", names.join(", ")))
 }
 
+fn unreached_states(history: &History) -> Option<String> {
+    let mut is_reached: BTreeMap<&str, bool> = BTreeMap::new();
+    for state in history.named(Process::OBSERVER).filter(|event| &*event.f == "state") {
+        *is_reached.entry(state.value.get("name")?.as_text()?).or_default() |=
+            state.value.get("count")?.as_int()? > 0;
+    }
+    let unreached: Vec<&str> =
+        is_reached.into_iter().filter(|(_, is_reached)| !is_reached).map(|(name, _)| name).collect();
+    (!unreached.is_empty()).then(|| format!("states that no node reached: {}", unreached.join(", ")))
+}
+
 fn hidden_node_state(history: &History, verdict: &Verdict) -> Option<String> {
-    let of_nodes = [ONE_LEADER_PER_TERM, REPLICAS_AGREE, NODE_INVARIANTS];
+    let of_nodes = [ONE_LEADER_PER_TERM, REPLICAS_AGREE];
     let missing = of_nodes
         .iter()
         .map(|checker| checker.name())

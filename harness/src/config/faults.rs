@@ -324,6 +324,15 @@ impl TestConfig {
         })
     }
 
+    /// Returns whether some fault may restart a node in its other version.
+    pub(crate) fn has_upgrades(&self) -> Result<bool, ConfigError> {
+        let is_upgrade = |fault: &Fault| {
+            matches!(fault, Fault::Restart { data: labrys_nemesis::RestartData::OtherVersion, .. })
+        };
+        Ok(self.fault_kinds()?.iter().any(|kind| kind.name().starts_with("upgrade"))
+            || self.faults.0.iter().any(|timed| is_upgrade(&timed.fault)))
+    }
+
     /// Refuses a name in a target that is neither a node, a role nor a group.
     pub(crate) fn check_target_names(&self, groups: &[labrys_nemesis::Group]) -> Result<(), ConfigError> {
         let of_groups: std::collections::BTreeSet<&String> =

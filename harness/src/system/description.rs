@@ -9,9 +9,9 @@ use labrys_checker::transactions::sessions::Guarantee;
 use labrys_nemesis::{Commands, Family};
 use serde::Deserialize;
 
-use super::Role;
 use super::node::all_options;
 use super::variables::{OPERATION_VARIABLES, Variables};
+use super::{LogPatterns, Role};
 use crate::config::{ConfigError, TestOptions, WORKLOADS};
 
 /// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
@@ -108,6 +108,11 @@ pub struct Description {
     pub version: Option<Vec<String>>,
     /// How to install other versions of the program, selected as `NAME@VERSION`.
     pub versions: Option<Versions>,
+    /// The program of the other version, for upgrades. For `NAME@VERSION`, the default is the installed program.
+    pub upgrade_to: Option<String>,
+    /// Failures and states in the nodes' logs.
+    #[serde(default)]
+    pub logs: LogPatterns,
     /// This system's defaults for the options of `labrys test`.
     #[serde(default)]
     pub defaults: TestOptions,
@@ -342,6 +347,7 @@ impl Description {
         if self.roles.is_empty() {
             self.check_node()?;
         }
+        self.logs.check()?;
         self.check_roles()
     }
 

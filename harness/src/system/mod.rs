@@ -16,6 +16,7 @@ mod fresh_keys;
 mod node;
 mod observation;
 mod offset;
+mod oracles;
 mod processes;
 mod program;
 mod protocol;
@@ -42,8 +43,9 @@ pub use description::{
     Addition, Choice, ClientKind, Condition, Description, Exits, List, SystemOption, Versions,
 };
 pub use observation::{Observation, observed, recovery};
+pub use oracles::LogPatterns;
 pub(crate) use processes::{NodeProcess, Processes};
-pub(crate) use program::not_found;
+pub(crate) use program::{find_other_version, not_found};
 pub use program::{find_program, find_programs};
 pub use protocol::{Endpoints, NodeStatus, Protocol, StatusSource};
 pub use roles::Role;
@@ -136,6 +138,11 @@ impl System {
                     self.name
                 ),
             ));
+        }
+        let has_versions = self.description.upgrade_to.is_some() || self.program.is_some();
+        if config.has_upgrades()? && !(has_versions && config.testbed == NETNS) {
+            let problem = "an upgrade needs two versions on this machine. Use --system NAME@VERSION, or add `upgrade-to` to the description";
+            return Err(invalid("--nemesis", problem.to_owned()));
         }
         config.check_target_names(&self.description.groups(&config.node_names()))?;
         let workloads = self.description.supported_workloads();

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use labrys_nemesis::{ClockMechanism, Commands, DaemonSpec, Host, Libfaketime};
+use labrys_nemesis::{ClockMechanism, Commands, DaemonSpec, Host, Libfaketime, OTHER_VERSION};
 use labrys_testbed::{SYSTEM_DIRECTORY, disks};
 
 use super::cluster::join_existing;
+use super::oracles::{ASSERTIONS_FILE, ASSERTIONS_VARIABLE};
 use super::program::find;
 use super::roles::Member;
 use super::{ClusterSettings, Condition, Description, NodeClock, System, Variables};
@@ -33,6 +34,26 @@ fn program(system: &System, member: &Member, directory: &Path, settings: &Cluste
         Ok(file) => system_directory(system, directory, settings).join(file),
         Err(_) => program,
     }
+}
+
+/// Returns the symbolic links, as (link, target), through which a node with two versions is started; the first is its program.
+pub(super) fn version_links(
+    system: &System,
+    member: &Member,
+    directory: &Path,
+    settings: &ClusterSettings,
+) -> Vec<(PathBuf, PathBuf)> {
+    let Some(other) = settings
+        .other_version
+        .clone()
+        .filter(|_| member.description.program() == system.description.program())
+    else {
+        return Vec::new();
+    };
+    let first = program(system, member, directory, settings);
+    // Some programs dispatch on their name.
+    let link = directory.join("versions").join(first.file_name().unwrap_or_default());
+    vec![(link.clone(), first), (link.with_extension(OTHER_VERSION), other)]
 }
 
 /// Returns the given options, with defaults for the rest.
@@ -174,6 +195,10 @@ pub(super) fn daemon_spec(
     let env = path
         .into_iter()
         .map(|path| ("PATH".to_owned(), format!("{directories}:{path}")))
+        .chain([(
+            ASSERTIONS_VARIABLE.to_owned(),
+            directory.join(ASSERTIONS_FILE).to_string_lossy().into_owned(),
+        )])
         .chain(env)
         .collect();
     let mut commands: Option<Commands> =
@@ -185,8 +210,9 @@ pub(super) fn daemon_spec(
         }
     }
     let arguments = variables.fill_line(&description.start[1..]);
+    let link = version_links(system, member, directory, settings).into_iter().next();
     let spec = DaemonSpec {
-        program: program(system, member, directory, settings),
+        program: link.map_or_else(|| program(system, member, directory, settings), |(link, _)| link),
         args: arguments.into_iter().chain(extra.iter().cloned()).collect(),
         env,
         directory: directory.to_owned(),

@@ -43,6 +43,12 @@ pub enum Observation {
         node: String,
         offset_us: i64,
     },
+    // How often the node reached a state that the description or an assertion names; may be 0.
+    State {
+        node: String,
+        name: String,
+        count: u64,
+    },
     // The node's log reports a violation of one of its own invariants.
     Invariant {
         node: String,
@@ -79,6 +85,9 @@ impl Observation {
             }
             Observation::Clock { node, offset_us } => {
                 ("clock", vec![("node", text(node)), ("offset-us", Value::Int(*offset_us))])
+            }
+            Observation::State { node, name, count } => {
+                ("state", vec![("node", text(node)), ("name", text(name)), ("count", integer(*count))])
             }
             Observation::Invariant { node, what } => {
                 ("invariant", vec![("node", text(node)), ("what", text(what))])

@@ -15,7 +15,7 @@ use labrys_nemesis::{
 use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
 use labrys_testbed::process::wait_for;
 
-use super::{Exits, Unhealthy};
+use super::{Exits, Observation, Unhealthy, oracles};
 
 /// Time for a signal to take effect. It takes microseconds, unless the machine is overloaded.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -216,6 +216,23 @@ impl Processes {
     pub fn log(&self, node: usize) -> Result<Vec<u8>> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
         Ok(read_if_present(host.as_ref(), &spec.log_file)?)
+    }
+
+    /// Returns the outcomes of the assertions that the node's current process has written.
+    pub fn assertions(&self, node: usize) -> Result<Vec<Observation>> {
+        let NodeProcess { host, directory, .. } = &self.nodes[node];
+        let output = read_if_present(host.as_ref(), &directory.join(oracles::ASSERTIONS_FILE))?;
+        Ok(oracles::assertions(host.name(), &String::from_utf8_lossy(&output)))
+    }
+
+    /// Returns whether a daemon of the node ever failed by itself, even if a fault excuses that.
+    pub fn has_crashed(&self, node: usize) -> Result<bool> {
+        use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
+        let is_crash = |exit: &DaemonExit| {
+            exit.exit_code.is_some_and(|code| code != 0)
+                || exit.killed_by.is_some_and(|signal| ![SIGKILL as i32, SIGTERM as i32].contains(&signal))
+        };
+        Ok(self.exits(node)?.iter().any(is_crash))
     }
 
     /// Fails if the daemon exited unexpectedly, since waiting for it would be pointless. A daemon that the nemesis

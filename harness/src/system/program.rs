@@ -19,6 +19,11 @@ pub fn find_program(system: &System) -> Result<PathBuf> {
     find(system, description.program(), named)
 }
 
+/// Returns the path of the program that an upgrade switches to.
+pub(crate) fn find_other_version(system: &System) -> Result<PathBuf> {
+    find(system, system.description.upgrade_to.as_deref().unwrap_or(system.description.program()), None)
+}
+
 /// Returns the paths of all programs that the description needs, the node program first.
 pub fn find_programs(system: &System) -> Result<Vec<PathBuf>> {
     let description = &system.description;

@@ -31,6 +31,8 @@ pub struct AttachedCluster {
 pub struct ClusterSettings {
     /// The path of the node program on the nodes' machines.
     pub program: PathBuf,
+    /// The path of its other version, if the run has upgrades.
+    pub other_version: Option<PathBuf>,
     /// System options, as `NAME=VALUE`.
     pub options: Vec<String>,
     /// The isolation level that transactions must satisfy.
@@ -60,6 +62,7 @@ impl ClusterSettings {
     pub fn new(program: PathBuf, seed: Seed) -> ClusterSettings {
         ClusterSettings {
             program,
+            other_version: None,
             options: Vec::new(),
             consistency: Level::default().to_string(),
             defects: Vec::new(),

@@ -205,9 +205,14 @@ impl Watch {
             }
             let processes = Arc::clone(&self.processes);
             let node = self.node;
-            let found = tokio::task::spawn_blocking(move || exits_with_log(&processes, node)).await;
+            // The SDKs truncate their output when a process restarts, so it cannot wait until the end.
+            let poll = move || Ok((exits_with_log(&processes, node)?, processes.assertions(node)?));
+            let found = tokio::task::spawn_blocking(poll).await;
             match found {
-                Ok(Ok(exits)) => self.shared.record_exits(self.node, exits),
+                Ok(Ok((exits, assertions))) => {
+                    self.shared.record_exits(self.node, exits);
+                    lock(&self.shared.seen).extend(assertions);
+                }
                 Ok(Err(error)) => {
                     lock(&self.shared.failure).get_or_insert(error);
                     return;

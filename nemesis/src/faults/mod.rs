@@ -38,7 +38,7 @@ pub use self::power_cut::PowerLoss;
 pub use self::resource::{
     MemoryLimitRecord, ResourceFault, may_have_run_out_of_memory, memory_limits_file, remove_control_groups,
 };
-pub use self::restart::RestartData;
+pub use self::restart::{OTHER_VERSION, RestartData};
 use crate::commands::NodeCommandName;
 use crate::kinds::KindSpec;
 use crate::target::Target;
@@ -124,7 +124,9 @@ pub(crate) fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
         Fault::Application { .. } => &application::Application,
         Fault::Membership { .. } => &membership::Membership,
         Fault::Resource { fault, .. } => fault.injector(),
-        Fault::Restart { data: RestartData::Intact, .. } => &restart::GracefulRestart,
+        Fault::Restart { data: RestartData::Intact | RestartData::OtherVersion, .. } => {
+            &restart::GracefulRestart
+        }
         Fault::Restart { .. } => &restart::Restart,
     }
 }
@@ -301,7 +303,10 @@ impl Fault<Nodes> {
             self,
             Fault::Kill { .. }
                 | Fault::PowerCut { .. }
-                | Fault::Restart { data: RestartData::Empty | RestartData::Intact, .. }
+                | Fault::Restart {
+                    data: RestartData::Empty | RestartData::Intact | RestartData::OtherVersion,
+                    ..
+                }
         )
     }
 

@@ -2,6 +2,7 @@
 //! identity; and graceful restarts, as during a deployment.
 //!
 //! - *intact*: the daemon gets SIGTERM when the fault starts, and SIGKILL if it does not exit in time. It is down until the fault ends.
+//! - *other version*: the same, but it restarts as the other of its two versions; see [`OTHER_VERSION`].
 //! - *empty*: the daemon is killed and its data directory is wiped when the fault starts. The node stays down until the fault
 //!   ends.
 //! - *stale*: when the fault starts, the daemon is paused while its data directory is copied. When it ends, the daemon is killed
@@ -20,6 +21,7 @@ use std::fmt;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
+use labrys_seed::Rng;
 use serde::{Deserialize, Serialize};
 
 use super::Fault;
@@ -30,6 +32,7 @@ use crate::evidence::Effect;
 use crate::files::exists;
 use crate::host::{Host, ProcessState, Signal};
 use crate::kinds::KindSpec;
+use crate::sequences::{SequenceStep, Window, rolling_restart};
 use crate::target::Target;
 
 /// The data on which a node restarts.
@@ -42,6 +45,8 @@ pub enum RestartData {
     Stale,
     /// Its own data, after a graceful shutdown.
     Intact,
+    /// Its own data, after a graceful shutdown and a switch to its other version.
+    OtherVersion,
 }
 
 impl fmt::Display for RestartData {
@@ -50,6 +55,7 @@ impl fmt::Display for RestartData {
             RestartData::Empty => "without its data",
             RestartData::Stale => "on old data",
             RestartData::Intact => "gracefully",
+            RestartData::OtherVersion => "in its other version",
         })
     }
 }
@@ -70,7 +76,34 @@ pub(super) const KINDS: &[KindSpec] = &[
     KindSpec::new("restart-graceful", "processes are asked to exit (SIGTERM) and are restarted (real nodes only)", |rng, chooser| {
         Some(Fault::Restart { target: chooser.any(rng)?, data: RestartData::Intact })
     }),
+    KindSpec::sequence("upgrade", "every node in turn restarts in its other version: a rolling upgrade, and the next time a downgrade (real nodes only)", rolling_upgrade),
+    KindSpec::new("upgrade-mixed", "some nodes restart in their other version, so that versions mix (real nodes only)", |_, chooser| {
+        Some(Fault::Restart { target: chooser.or_minority(), data: RestartData::OtherVersion })
+    }),
 ];
+
+/// A daemon with two versions is started through a symbolic link. A link with this extension, beside it, names the other version.
+pub const OTHER_VERSION: &str = "other-version";
+
+fn rolling_upgrade(rng: &mut Rng, window: Window) -> Vec<SequenceStep> {
+    let upgrade = |step: SequenceStep| {
+        let target = step.fault.target()?.clone();
+        Some(SequenceStep { fault: Fault::Restart { target, data: RestartData::OtherVersion }, ..step })
+    };
+    rolling_restart(rng, window).into_iter().filter_map(upgrade).collect()
+}
+
+/// Exchanges the links to the daemon's two versions, if it has two.
+fn switch_version(node: &Node<'_>) -> StepResult {
+    const SWAP: &str = r#"old=$(readlink "$1") && new=$(readlink "$2") && ln -sfn "$new" "$1" && ln -sfn "$old" "$2" && echo "$new""#;
+    let program = &node.daemon()?.program;
+    let other = program.with_extension(OTHER_VERSION);
+    if exists(node.host, &other) {
+        let new = node.host.run("sh", &["-c", SWAP, "sh", &text(program), &text(&other)])?;
+        node.record(Effect::Other { words: format!("switched to {}", new.trim()), is_effect: true });
+    }
+    Ok(())
+}
 
 /// A graceful shutdown, followed by a restart.
 pub(super) struct GracefulRestart;
@@ -92,7 +125,10 @@ impl Injector for GracefulRestart {
         let words =
             if has_exited { "exited after SIGTERM" } else { "did not exit after SIGTERM, and was killed" };
         node.record(Effect::Other { words: words.to_owned(), is_effect: true });
-        Ok(())
+        match node.fault.resolved {
+            Fault::Restart { data: RestartData::OtherVersion, .. } => switch_version(node),
+            _ => Ok(()),
+        }
     }
 
     fn verify(&self, node: &Node<'_>) -> StepResult {

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::Cluster;
 use super::commands::{CommandLine, LeadsCommand, is_missing};
+use crate::system::oracles::Circumstances;
 use crate::system::roles::Member;
 use crate::system::watcher::{self, Watcher};
 use crate::system::{NodeStatus, Observation, Processes, Protocol, StatusSource, Unhealthy, agreement};
@@ -91,13 +92,16 @@ impl Cluster {
     /// shutdown. Call it after teardown.
     pub async fn closing_observations(&self) -> Result<Vec<Observation>> {
         let protocol = self.system.protocol.clone();
+        let (patterns, has_disk_faults) = (self.system.description.logs.clone(), self.settings.disk_faults);
         let pending = self.blocking(move |processes| {
             let exits_of = |node: usize| {
-                let name = processes.nodes[node].host.name();
-                let findings = match &protocol {
-                    Some(protocol) => protocol.findings(name, &processes.log(node)?),
-                    None => Vec::new(),
-                };
+                let (name, log) = (processes.nodes[node].host.name(), processes.log(node)?);
+                let circumstances =
+                    Circumstances { has_crashed: processes.has_crashed(node)?, has_disk_faults };
+                let mut findings =
+                    protocol.as_ref().map(|protocol| protocol.findings(name, &log)).unwrap_or_default();
+                findings.extend(patterns.scan(name, &String::from_utf8_lossy(&log), circumstances)?);
+                findings.extend(processes.assertions(node)?);
                 Ok((findings, watcher::exits_with_log(processes, node)?))
             };
             (0..processes.nodes.len()).map(exits_of).collect::<Result<Vec<_>>>()

@@ -17,7 +17,7 @@ use labrys_nemesis::{DaemonSpec, Group, Host, NodeCommand};
 use labrys_workloads::ClientFactory;
 
 use super::fresh_keys::FreshKeys;
-use super::node::{all_options, daemon_spec, data_directory, extra_arguments, variables_of};
+use super::node::{all_options, daemon_spec, data_directory, extra_arguments, variables_of, version_links};
 use super::roles::Member;
 use super::watcher::Watcher;
 use super::{ClusterSettings, Endpoints, NodeProcess, Observation, Processes, System, Variables};
@@ -36,6 +36,7 @@ pub struct Cluster {
     /// The place of each node, and its variables.
     pub(super) members: Vec<Member>,
     variables: Vec<Variables>,
+    settings: ClusterSettings,
     /// The nodes that serve clients.
     endpoints: Endpoints,
     clients_log: PathBuf,
@@ -108,6 +109,7 @@ impl Cluster {
             system: system.clone(),
             members,
             variables,
+            settings: settings.clone(),
             endpoints,
             clients_log: settings.clients_log.clone(),
             addresses,
@@ -183,6 +185,12 @@ impl Cluster {
             .collect();
         let prepare = description.prepare.iter().map(|line| self.preparing_line(node, line));
         let lines: Vec<CommandLine> = prepare.collect();
+        let links = version_links(
+            &self.system,
+            &self.members[node],
+            &self.processes.nodes[node].directory,
+            &self.settings,
+        );
         self.blocking(move |processes| {
             let NodeProcess { host, directory, data_directory, spec } = &processes.nodes[node];
             // Keep existing data: the node may have been started before.
@@ -190,6 +198,10 @@ impl Cluster {
             host.run("sh", &["-c", make, "sh", &data_directory.to_string_lossy()])?;
             for (name, text) in files {
                 host.write_file(&directory.join(name), text.as_bytes())?;
+            }
+            for (link, target) in links {
+                let make = "mkdir -p -- \"${2%/*}\" && ln -sfn -- \"$1\" \"$2\"";
+                host.run("sh", &["-c", make, "sh", &target.to_string_lossy(), &link.to_string_lossy()])?;
             }
             run_all(host.as_ref(), &lines)?;
             // Sync, so that the installation survives a power cut as it would in production.

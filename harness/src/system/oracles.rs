@@ -1,0 +1,208 @@
+//! Oracles beyond the history: failures that a node reports in its log or through an Antithesis SDK, and the states that it reached.
+//!
+//! The SDKs write JSON Lines to the file that `ANTITHESIS_SDK_LOCAL_OUTPUT` names. Each assertion is logged when it is registered, when it
+//! first passes and when it first fails. All functions here are pure, and linear in the length of their text.
+
+use std::collections::BTreeMap;
+
+use regex::{Regex, RegexSet};
+use serde::Deserialize;
+
+use super::Observation;
+
+/// The environment variable of the Antithesis SDKs, and the file in a node's directory that it names.
+pub(super) const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
+pub(super) const ASSERTIONS_FILE: &str = "assertions.jsonl";
+
+/// Panics, failed assertions and sanitizer reports, as the runtimes of Rust, Go, C, Java and Python print them.
+const FAILURES: [&str; 6] = [
+    r"\bpanicked at\b",
+    r"^(panic|fatal error): |http: panic serving",
+    r"Assertion .* failed|ASSERTION FAILED|\bAssertionError\b",
+    r"(ERROR|WARNING): \w+Sanitizer",
+    r"WARNING: DATA RACE",
+    r":\d+:\d+: runtime error: ",
+];
+
+/// Reports of corruption. They are expected if the run damages disks.
+const CORRUPTION: &str =
+    r"(?i)\b(is corrupt(ed)?|data corruption|corruption detected|(checksum|crc) mismatch)\b";
+
+/// Maximum number of findings from one log, and of characters in each.
+const MAX_FINDINGS: usize = 5;
+const MAX_LINE_CHARS: usize = 300;
+
+/// The `[logs]` table of a description: regular expressions that are matched against each line of a node's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LogPatterns {
+    /// Lines that make the run invalid, besides the default ones.
+    pub failures: Vec<String>,
+    /// Lines that never do.
+    pub allowed: Vec<String>,
+    /// States that a good test reaches, by name. A run reports those that no node logged.
+    pub states: BTreeMap<String, String>,
+}
+
+/// The circumstances that explain some default failures in a node's log.
+#[derive(Clone, Copy)]
+pub(super) struct Circumstances {
+    /// The node crashed, and that exit is judged by itself.
+    pub has_crashed: bool,
+    pub has_disk_faults: bool,
+}
+
+impl LogPatterns {
+    pub(super) fn check(&self) -> Result<(), String> {
+        let mut patterns = self.failures.iter().chain(&self.allowed).chain(self.states.values());
+        patterns
+            .try_for_each(|pattern| Regex::new(pattern).map(drop).map_err(|error| format!("`logs`: {error}")))
+    }
+
+    /// Returns the failures in the log of `node`, and how often it reached each state.
+    pub(super) fn scan(
+        &self,
+        node: &str,
+        log: &str,
+        circumstances: Circumstances,
+    ) -> Result<Vec<Observation>, regex::Error> {
+        let defaults = FAILURES.into_iter().chain((!circumstances.has_disk_faults).then_some(CORRUPTION));
+        let failures = RegexSet::new(
+            defaults.filter(|_| !circumstances.has_crashed).chain(self.failures.iter().map(String::as_str)),
+        )?;
+        let allowed = RegexSet::new(&self.allowed)?;
+        let lines = (1..)
+            .zip(log.lines())
+            .filter(|(_, line): &(u64, &str)| failures.is_match(line) && !allowed.is_match(line));
+        let finding = |(number, line): (u64, &str)| {
+            let line: String = line.trim().chars().take(MAX_LINE_CHARS).collect();
+            Observation::Invariant {
+                node: node.to_owned(),
+                what: format!("{line} (line {number} of its log)"),
+            }
+        };
+        let mut observations: Vec<Observation> = lines.take(MAX_FINDINGS).map(finding).collect();
+        for (name, pattern) in &self.states {
+            let pattern = Regex::new(pattern)?;
+            let count = log.lines().filter(|line| pattern.is_match(line)).count() as u64;
+            observations.push(Observation::State { node: node.to_owned(), name: name.clone(), count });
+        }
+        Ok(observations)
+    }
+}
+
+/// The fields of an `antithesis_assert` record that decide its outcome.
+#[derive(Deserialize)]
+struct Assertion {
+    /// `always`, `sometimes` or `reachability`.
+    assert_type: String,
+    message: String,
+    /// False in the record that only registers the assertion.
+    hit: bool,
+    must_hit: bool,
+    condition: bool,
+}
+
+/// Returns the violated assertions in the SDK's output, and as states those that must be reached. Other lines are skipped.
+pub(super) fn assertions(node: &str, output: &str) -> Vec<Observation> {
+    #[derive(Deserialize)]
+    struct Record {
+        antithesis_assert: Assertion,
+    }
+    let records = output.lines().filter_map(|line| serde_json::from_str::<Record>(line).ok());
+    let observation = |Record {
+                           antithesis_assert: Assertion { assert_type, message, hit, must_hit, condition },
+                       }| {
+        let (node, name) = (node.to_owned(), message.chars().take(MAX_LINE_CHARS).collect::<String>());
+        match assert_type.as_str() {
+            "always" if hit && !condition => {
+                Some(Observation::Invariant { node, what: format!("the assertion `{name}` failed") })
+            }
+            "reachability" if hit && !must_hit => {
+                Some(Observation::Invariant { node, what: format!("unreachable code was reached: {name}") })
+            }
+            kind => must_hit.then(|| Observation::State {
+                node,
+                name,
+                count: u64::from(hit && (condition || kind != "sometimes")),
+            }),
+        }
+    };
+    records.filter_map(observation).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failures(patterns: &LogPatterns, log: &str, has_crashed: bool, has_disk_faults: bool) -> usize {
+        patterns
+            .scan("n1", log, Circumstances { has_crashed, has_disk_faults })
+            .expect("valid patterns")
+            .len()
+    }
+
+    #[test]
+    fn the_default_patterns_match_failures_and_no_settings() {
+        let defaults = LogPatterns::default();
+        for line in [
+            "thread 'tokio-runtime-worker' panicked at src/log.rs:10:5:",
+            "panic: runtime error: index out of range",
+            "db: log.c:42: append: Assertion `index > 0' failed.",
+            "==12==ERROR: AddressSanitizer: heap-use-after-free",
+            "java.lang.AssertionError: stale epoch",
+            "wal: crc mismatch",
+        ] {
+            assert_eq!(
+                [failures(&defaults, line, false, false), failures(&defaults, line, true, false)],
+                [1, 0],
+                "{line}"
+            );
+        }
+        assert_eq!(failures(&defaults, "wal: crc mismatch", false, true), 0);
+        assert_eq!(
+            failures(
+                &defaults,
+                "{\"initial-corrupt-check\":false,\"panic-on-error\":true,\"assertions\":\"on\"}",
+                false,
+                false
+            ),
+            0
+        );
+    }
+
+    #[test]
+    fn a_description_adds_and_allows_lines() {
+        let patterns: LogPatterns =
+            toml::from_str("failures = ['^FATAL']\nallowed = ['in a test']").expect("a table");
+        assert_eq!(failures(&patterns, "FATAL: gap\nFATAL in a test\npanic: in a test\n", false, false), 1);
+        assert!(LogPatterns { allowed: vec!["(".to_owned()], ..patterns }.check().is_err());
+    }
+
+    #[test]
+    fn each_kind_of_assertion_has_its_outcome() {
+        for (kind, hit, must_hit, condition, expected) in [
+            ("always", true, true, false, "violated"),
+            ("always", true, true, true, "1"),
+            ("always", false, true, false, "0"),
+            ("always", false, false, false, "nothing"),
+            ("sometimes", true, true, false, "0"),
+            ("sometimes", true, true, true, "1"),
+            ("reachability", true, false, false, "violated"),
+            ("reachability", false, false, false, "nothing"),
+            ("reachability", true, true, true, "1"),
+        ] {
+            let fields = serde_json::json!({ "assert_type": kind, "message": "m", "hit": hit, "must_hit": must_hit, "condition": condition });
+            let found = match &assertions(
+                "n1",
+                &serde_json::json!({ "antithesis_assert": fields }).to_string(),
+            )[..]
+            {
+                [Observation::Invariant { .. }] => "violated".to_owned(),
+                [Observation::State { count, .. }] => count.to_string(),
+                _ => "nothing".to_owned(),
+            };
+            assert_eq!(found, expected, "{fields}");
+        }
+    }
+}
