@@ -1,5 +1,5 @@
-//! `labrys check` from end to end: histories of other people's programs, as they come, and recorded runs get the right answer, or one line
-//! that leads to it.
+//! End-to-end tests of `labrys check`: other programs' histories and recorded runs get the right verdict, or a one-line
+//! hint.
 
 mod common;
 
@@ -8,11 +8,11 @@ use std::process::Stdio;
 
 use common::{ENVIRONMENT, Finished, INVALID, UNKNOWN, USAGE, finish, labrys, root, run};
 
-/// A file, its content, further options, the exit code, and a part of what is printed.
+/// A file name, its content, further options, the exit code, and expected output.
 type Case = (&'static str, String, &'static str, i32, &'static str);
 
-/// Operations one after the other, as EDN. Each is `PROCESS FUNCTION ARGUMENT → RESULT`, or without `→` if both are the same. `!` after the
-/// function: it failed. `?`: its outcome is unknown.
+/// Converts sequential operations to EDN. Each is `PROCESS FUNCTION ARGUMENT → RESULT`; without `→`, the result echoes
+/// the argument. `!` after the function means `fail`, and `?` means `info`.
 fn edn(operations: &str) -> String {
     let events = operations.split("; ").map(|operation| {
         let (process, call) = operation.split_once(' ').unwrap();
@@ -34,7 +34,7 @@ fn edn(operations: &str) -> String {
     events.collect()
 }
 
-/// A write of 7, a write of 8 and a read of 7 by clients of these names, one after the other.
+/// Returns a write of 7, a write of 8 and a stale read of 7, by clients with these names.
 fn stale(first: &str, second: &str) -> String {
     edn(&format!("{first} write 7; {second} write 8; {first} read nil → 7"))
 }
@@ -232,7 +232,7 @@ const OWN: &str = r#"{"index":0,"time_ns":1,"process":0,"kind":"invoke","f":"wri
 {"index":3,"time_ns":4,"process":0,"kind":"ok","f":"read","value":3}
 "#;
 
-/// Recorded runs, and what is only a convention of other programs.
+/// Returns the cases for recorded runs, and for conventions that apply only to other programs.
 fn conventions() -> Vec<Case> {
     const CAS: &str = "--model cas-register --initial 0";
     let observed = |index: u64, f: &str, value: &str| {

@@ -1,4 +1,4 @@
-//! `labrys convert` from end to end.
+//! End-to-end tests of `labrys convert`.
 
 mod common;
 
@@ -50,7 +50,7 @@ fn there_and_back_is_the_same_history_and_a_loss_is_reported() {
     assert_eq!(
         converted.stderr,
         "a.jsonl (jsonl) → b.edn (edn): 2 operations, 5 events\n\
-         note: 5 events have a key, which EDN has in the value: [key value]\n"
+         note: 5 events have a key, which EDN stores in the value as [key value]\n"
     );
     convert(directory, "b.edn c.jsonl").expect_code(0);
     assert_eq!(read(directory, "b.edn"), (Format::Edn, history()));
@@ -69,7 +69,8 @@ fn a_converted_history_has_the_same_verdict() {
     let recorded = r#"{"index":0,"time_ns":0,"process":0,"kind":"invoke","f":"read"}
 {"index":1,"time_ns":1,"process":0,"kind":"ok","f":"read","value":5}"#;
     let initial = r#"{"initial_value":0,"history":[{"op":"read","result":0,"start":0,"end":1},{"op":"write","value":0,"start":2,"end":3}]}"#;
-    // Two clients end one operation and begin the next at the same time, so no order of the events says which came first.
+    // Two clients each complete one operation and invoke the next at the same timestamp, which no event order can
+    // express.
     let touching = "client,op,value,start,end\n0,write,1,0,10\n0,read,1,10,20\n1,write,2,0,10\n1,read,2,10,20\n0,read,1,30,40\n";
     for (text, code) in [(foreign, 2), (recorded, 2), (initial, 0), (touching, 0)] {
         fs::write(directory.join("a"), text).unwrap();
@@ -124,7 +125,7 @@ fn each_mistake_is_one_clear_error_with_its_code_and_leaves_nothing_behind() {
         ("absent.edn b.jsonl", USAGE, "cannot read absent.edn: "),
         ("a.jsonl b.txt", USAGE, "b.txt: the format is missing. Add --to FORMAT: jsonl, edn, porcupine"),
         ("a.jsonl -", USAGE, "-: the format is missing. Add --to FORMAT"),
-        ("a.jsonl b --to jepsen-log", USAGE, "jepsen-log is only read, not written"),
+        ("a.jsonl b --to jepsen-log", USAGE, "jepsen-log is a read-only format"),
         ("a.jsonl b --to xml", USAGE, "invalid value 'xml' for '--to <FORMAT>': unknown format `xml`"),
         ("a.jsonl b.edn --from edn", USAGE, "a.jsonl:1:2: expected a keyword, the name of a field"),
         ("a.jsonl . --to edn", USAGE, ". is a directory. Use a file"),

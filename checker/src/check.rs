@@ -1,4 +1,4 @@
-//! [`check`]: the front door. A history and a list of checkers in, one [`Verdict`] out.
+//! [`check`] runs a list of checkers on a history and combines their verdicts.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,38 +19,39 @@ use crate::specifications::Specification;
 use crate::statistics::Statistics;
 use crate::verdict::{CheckVerdict, Validity, Verdict};
 
-/// Checks one aspect of a history. Pure: equal histories and contexts give equal verdicts, as long as no budget runs out.
+/// Checks one property of a history. Equal inputs give equal verdicts, unless the budget runs out.
 pub trait Checker: Send + Sync {
-    /// The name in the verdict: `linearizable`.
+    /// Returns the checker's name in verdicts, e.g. `linearizable`.
     fn name(&self) -> &str;
 
-    /// The verdict.
+    /// Checks `history`.
     ///
     /// # Errors
-    /// If the history is not of a kind that this checker can check. That is wrong usage, never a violation.
+    /// Fails if the checker cannot interpret the history. That is a usage error, never a violation.
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError>;
 }
 
-/// What a checker may use, and how far it should go.
+/// The limits and options that all checkers share.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Context<'a> {
-    /// Time and memory.
+    /// The time and memory limits.
     pub budget: Budget<'a>,
-    /// Check every partition even if one is invalid already.
+    /// Whether to check every partition, even after one is invalid.
     pub all: bool,
-    /// Which search decides linearizability; the verdict is the same.
+    /// The algorithm for linearizability. It does not affect the verdict.
     pub algorithm: Algorithm,
-    /// Whether a linearization of each valid partition is wanted ([`crate::verdict::PartitionVerdict::linearization`]).
+    /// Whether to include a linearization of each valid partition
+    /// ([`crate::verdict::PartitionVerdict::linearization`]).
     pub linearization: bool,
 }
 
-/// A history that cannot be checked as asked: exit code 254, not 1.
+/// The history cannot be checked as requested. This is exit code 254, not a violation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CheckError {
-    /// An operation means nothing to the model.
+    /// The model cannot interpret an operation.
     #[error(transparent)]
     Model(#[from] ModelError),
-    /// There is no such model, or not with that initial value.
+    /// The model is unknown, or the initial value does not suit it.
     #[error(transparent)]
     ModelChoice(#[from] ModelChoiceError),
     /// A model or checker that is an external program failed. The message may have several lines.
@@ -59,37 +60,37 @@ pub enum CheckError {
     /// An option, or a part of an operation, would be ignored or cannot be used. The message says how to fix it.
     #[error("{0}")]
     Usage(String),
-    /// An event of the observer or the nemesis is not as the conventions say.
-    #[error("event {event}: {f} of {process} wants {expected}, but has {found}")]
+    /// An observer or nemesis event is malformed.
+    #[error("event {event}: `{f}` of {process}: expected {expected}, found {found}")]
     Convention {
-        /// Its index.
+        /// The event's index.
         event: u64,
         /// The process.
         process: &'static str,
         /// The function.
         f: String,
-        /// What the convention says.
+        /// A description of the expected value.
         expected: &'static str,
-        /// What is there, as EDN.
+        /// The actual value, as EDN.
         found: String,
     },
 }
 
-/// The checkers to run, in the order in which their verdicts will stand, and what they may use.
+/// The checkers to run, in order, and their context.
 #[derive(Default)]
 pub struct CheckConfig<'a> {
     /// The checkers.
     pub checkers: Vec<Box<dyn Checker>>,
-    /// Budget and thoroughness.
+    /// Their limits and options.
     pub context: Context<'a>,
 }
 
 impl<'a> CheckConfig<'a> {
-    /// Only linearizability, and what else there is to say of the operations of that model: for a history file of unknown origin. If the name is
-    /// that of a [`Specification`], that one instead.
+    /// Returns the checkers for `model`: linearizability and the model's companion checkers, or else the
+    /// [`Specification`] of that name.
     ///
     /// # Errors
-    /// [`ModelChoiceError`].
+    /// Fails if the model is unknown or the initial value does not suit it.
     pub fn linearizable(
         model: &str,
         initial: impl Into<Initial>,
@@ -101,7 +102,7 @@ impl<'a> CheckConfig<'a> {
         for value in initial.values() {
             models::find(model, Some(value.clone()))?;
         }
-        // That the sum of all balances changed says more than that a read is not linearizable.
+        // A wrong total is a clearer finding than a non-linearizable read, so it comes first.
         let sum = Specification::named("bank", &initial).filter(|_| model == models::Accounts::NAME);
         let config = match sum {
             Some(sum) => config.with(sum),
@@ -114,8 +115,8 @@ impl<'a> CheckConfig<'a> {
         })
     }
 
-    /// What every run of the harness is checked by besides its workload's own checkers: statistics, the invariants that its
-    /// observer's events speak of, and, where faults were asked for, whether any met an operation.
+    /// Adds the checkers that every run needs besides its workload's: statistics, node invariants, recovery, and
+    /// whether requested faults overlapped an operation.
     #[must_use]
     pub fn with_run_checkers(self, history: &History, faults_requested: bool) -> CheckConfig<'a> {
         self.with(Statistics).with_harness_checkers(history, faults_requested)
@@ -134,68 +135,65 @@ impl<'a> CheckConfig<'a> {
         RecordedFinding::all_in(history).fold(config, CheckConfig::with)
     }
 
-    /// The same without the checkers of what the system does not show: leaders, digests, and invariants of its own. Otherwise they would look as
-    /// if they had been right.
+    /// Removes the checkers whose observations are absent from `history`, so that they cannot pass vacuously.
     #[must_use]
-    pub(crate) fn that_can_tell(self, history: &History) -> CheckConfig<'a> {
-        self.without_insides(|f| !history.named(Process::OBSERVER).any(|event| &*event.f == f))
+    pub(crate) fn retain_applicable(self, history: &History) -> CheckConfig<'a> {
+        self.without_internal_checkers(|f| !history.named(Process::OBSERVER).any(|event| &*event.f == f))
     }
 
-    /// The same without the checkers of what only some systems show of their nodes, also if this one does.
+    /// Removes all checkers of the nodes' internal state.
     #[must_use]
-    pub(crate) fn of_black_boxes(self) -> CheckConfig<'a> {
-        self.without_insides(|_| true)
+    pub(crate) fn black_box(self) -> CheckConfig<'a> {
+        self.without_internal_checkers(|_| true)
     }
 
-    /// The same without the checkers of those insides of nodes that are hidden, named by their events.
-    fn without_insides(mut self, is_hidden: impl Fn(&str) -> bool) -> CheckConfig<'a> {
+    /// Removes the checkers of internal state whose observer event `is_hidden`.
+    fn without_internal_checkers(mut self, is_hidden: impl Fn(&str) -> bool) -> CheckConfig<'a> {
         self.checkers.retain(|checker| !inside_of(checker.name()).is_some_and(&is_hidden));
         self
     }
 
-    /// The same and, if the harness recorded `history`, all that a run is checked by besides its workload's checkers and the
-    /// statistics, so that whoever checks it later comes to no better verdict than the run did. Only what was asked for is not
-    /// in a history: faults count as asked for if any was applied. What nothing in a history speaks of is not checked, so that it does not
-    /// look as if it were right.
+    /// Adds the checkers of a run if the harness recorded `history`, so that a later check cannot be more lenient than
+    /// the run was. The history does not record which faults were requested, so any applied fault counts as a request.
     #[must_use]
-    pub(crate) fn with_checkers_of_harness(self, history: &History) -> CheckConfig<'a> {
+    pub(crate) fn with_recorded_run_checkers(self, history: &History) -> CheckConfig<'a> {
         let has_faults = !applied_faults(history).is_empty();
         let checked = match history.named(Process::OBSERVER).next() {
-            Some(_) => self.with_harness_checkers(history, has_faults).that_can_tell(history),
+            Some(_) => self.with_harness_checkers(history, has_faults).retain_applicable(history),
             None if has_faults => self.with(FaultsOverlapped { requested: true }),
             None => self,
         };
         if has_faults { checked.with(FaultCoverage::default()) } else { checked }
     }
 
-    /// The same and `checker`.
+    /// Adds `checker`.
     #[must_use]
     pub fn with(mut self, checker: impl Checker + 'static) -> CheckConfig<'a> {
         self.checkers.push(Box::new(checker));
         self
     }
 
-    /// The same and, if there are limits, whether the system was available.
+    /// Adds the availability checker if `limits` sets any limit.
     #[must_use]
     pub fn with_availability(self, limits: Available) -> CheckConfig<'a> {
         if limits.is_limited() { self.with(limits) } else { self }
     }
 
-    /// The same within `budget`.
+    /// Sets the budget.
     #[must_use]
     pub fn within(mut self, budget: Budget<'a>) -> CheckConfig<'a> {
         self.context.budget = budget;
         self
     }
 
-    /// The same; `linearization` for a linearization of each valid partition in the verdict.
+    /// Sets [`Context::linearization`].
     #[must_use]
     pub fn with_linearization(mut self, linearization: bool) -> CheckConfig<'a> {
         self.context.linearization = linearization;
         self
     }
 
-    /// The same; `all` for every partition even if one is invalid already.
+    /// Sets [`Context::all`].
     #[must_use]
     pub fn checking_all(mut self, all: bool) -> CheckConfig<'a> {
         self.context.all = all;
@@ -203,21 +201,21 @@ impl<'a> CheckConfig<'a> {
     }
 }
 
-/// The event that shows what a checker looks at, if only some systems show it, because it is inside their nodes.
+/// Returns the observer event that `checker` needs, if it checks internal state that only some systems expose.
 #[must_use]
 pub fn inside_of(checker: &str) -> Option<&'static str> {
-    let rest_on = [
+    let required_events = [
         (ONE_LEADER_PER_TERM.name(), "leader"),
         (REPLICAS_AGREE.name(), "digest"),
         (NODE_INVARIANTS.name(), "invariant"),
     ];
-    rest_on.into_iter().find(|(name, _)| *name == checker).map(|(_, event)| event)
+    required_events.into_iter().find(|(name, _)| *name == checker).map(|(_, event)| event)
 }
 
-/// Checks `history`.
+/// Runs the checkers of `config`. A checker that panics yields an unknown verdict.
 ///
 /// # Errors
-/// If the history is not of a kind that a checker can check: the wrong model, or events that break a convention.
+/// Fails if a checker cannot interpret the history.
 pub fn check(history: &History, config: &CheckConfig<'_>) -> Result<Verdict, CheckError> {
     let mut checks = Vec::with_capacity(config.checkers.len());
     for checker in &config.checkers {
@@ -232,7 +230,7 @@ pub fn check(history: &History, config: &CheckConfig<'_>) -> Result<Verdict, Che
     Ok(Verdict::of(checks))
 }
 
-/// The reason of a verdict that a panic made unknown.
+/// Returns the reason for a verdict that is unknown because of a panic.
 pub(crate) fn bug_report(panic: &(dyn Any + Send)) -> String {
     let message = panic
         .downcast_ref::<&str>()
@@ -275,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_model_that_does_not_exist_is_named_with_those_that_do() {
+    fn an_unknown_model_lists_the_known_ones() {
         let error = CheckConfig::linearizable("banana", None).err().unwrap();
         let names: Vec<&str> = models::MODELS.iter().map(|entry| entry.name).collect();
         assert_eq!(error.to_string(), format!("unknown model \"banana\". Use one of {}", names.join(", ")));

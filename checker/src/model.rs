@@ -1,27 +1,29 @@
-//! [`Model`]: a sequential specification, and what the operations of a history mean to it.
+//! [`Model`]: a sequential specification, and its interpretation of a history's operations.
 //!
-//! A model says what one client alone would see. Linearizability (Herlihy and Wing, "Linearizability: a correctness
-//! condition for concurrent objects", TOPLAS 1990) then asks whether the operations of all clients can be put into one
-//! order that respects real time and that the model allows.
+//! A history is linearizable if its operations have a total order that respects real time and that the model allows
+//! (Herlihy and Wing, "Linearizability: a correctness condition for concurrent objects", TOPLAS 1990).
 //!
 //! # Intervals are closed
 //!
-//! An operation takes effect at one instant of `[invocation, completion]`, both ends included. Hence:
+//! An operation takes effect at one instant of `[invocation, completion]`, both ends included.
 //!
-//! - One operation precedes another only if it completed *strictly before* the other was invoked. What before means is said by the history
-//!   ([`labrys_history::OrderBy`]): the recorded order of its events, or, where there is none, their times. Then two operations of different
-//!   clients that touch in one nanosecond are concurrent: at a tie the clock cannot tell, and assuming an order could make a correct
-//!   system look wrong. Those of one client stay in sequence.
-//! - What crashed has the interval `[invocation, ∞)`, and may be left out as well. What failed has none.
-//! - A prefix of a history, up to some completion, has everything that was invoked before it; what is still open
-//!   then is like a crashed operation whose result is known.
+//! - One operation precedes another only if it completed *strictly before* the other was invoked, by event order or by
+//!   timestamp ([`labrys_history::OrderBy`]). Operations of different clients whose timestamps tie are concurrent,
+//!   because assuming an order could fail a correct system. Operations of one client keep their order.
+//! - A crashed operation has the interval `[invocation, ∞)` and may also never take effect. A failed one has no
+//!   interval.
+//! - The prefix that ends at a completion contains all operations invoked before it. Those still pending are treated
+//!   like crashed operations with a known result.
 //!
-//! # A model of one's own
+//! # Writing a model
 //!
-//! The crate `labrys-linearizability` (`sdk/rust`) wraps this trait in one with two methods, for models outside Labrys.
+//! Outside Labrys, use the simpler trait of `labrys-linearizability` (`sdk/rust`). Here, define a state, a call with
+//! its result, [`Model::step`], and [`Model::meaning`], which turns an operation into a call. Then check histories with
+//! [`crate::Linearizable::new`], or bare intervals with [`crate::linearizable::decide`]. For a nondeterministic object,
+//! use the set of possible states as the state.
 //!
-//! The trait's optional methods are statements about the model which a search may rely on. A statement that is false
-//! makes verdicts false: the tests try them on each model of the table.
+//! The optional methods declare properties that the search relies on. A wrong declaration can cause a wrong verdict, so
+//! test it against brute force.
 
 use std::fmt;
 use std::hash::Hash;
@@ -31,19 +33,19 @@ use thiserror::Error;
 
 use crate::class::{Class, Role};
 
-/// What an operation of a history means to a model.
+/// A model's interpretation of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Meaning<C> {
-    /// It took effect once, at some point of its closed interval from invocation to completion, with this result.
+    /// The call took effect exactly once, between its invocation and its completion.
     Completed(C),
-    /// It takes effect once at some point after its invocation, or never; nobody saw a result.
+    /// The outcome is unknown: the call takes effect at most once, at any time after its invocation.
     Crashed(C),
-    /// It says nothing: a read without an answer, a write that definitely did not happen.
+    /// The operation constrains nothing, e.g. a read without a response or a failed write.
     Nothing,
 }
 
 impl<C> Meaning<C> {
-    /// The call, if there is one, and whether it took effect for certain.
+    /// Returns whether the call certainly took effect, and the call.
     pub(crate) fn call(self) -> Option<(bool, C)> {
         match self {
             Meaning::Completed(call) => Some((true, call)),
@@ -55,21 +57,19 @@ impl<C> Meaning<C> {
 
 /// A sequential specification.
 pub trait Model: Send + Sync {
-    /// The state of the object. Two states that are equal must behave alike for ever. Many large ones are dropped by a thread of
-    /// their own.
+    /// The object's state. Equal states must behave identically. Large states are dropped on a background thread.
     type State: Clone + Eq + Hash + fmt::Debug + Send + Sync + 'static;
     /// A call with its arguments and its result.
     type Call: Clone + Eq + Hash + fmt::Debug + Sync;
 
-    /// The model's name in the table of models.
+    /// Returns the model's name, as in `--model`.
     fn name(&self) -> &str;
 
-    /// The state before the first operation.
+    /// Returns the initial state.
     fn init(&self) -> Self::State;
 
-    /// The same model with what it wants to know about the whole history that it is going to check: which parts it falls into;
-    /// `None` if there is nothing to know. Asked once about every history, before the first
-    /// [`Model::meaning`].
+    /// Returns a copy of the model that is specialized for this history, e.g. with its partitions, or `None` to use it
+    /// as it is. Called once per history, before [`Model::meaning`].
     fn prepared(&self, operations: &[Operation]) -> Option<Self>
     where
         Self: Sized,
@@ -78,74 +78,75 @@ pub trait Model: Send + Sync {
         None
     }
 
-    /// What `operation` of a history means.
+    /// Interprets an operation.
     ///
     /// # Errors
-    /// If the model does not know the function, or its argument or result is of the wrong shape.
+    /// Fails if the function is unknown, or the argument or result has the wrong shape.
     fn meaning(&self, operation: &Operation) -> Result<Meaning<Self::Call>, ModelError>;
 
-    /// The state after `call`; `None` if it cannot be taken in `state`.
+    /// Returns the state after `call`, or `None` if the call is illegal in `state`.
     fn step(&self, state: &Self::State, call: &Self::Call) -> Option<Self::State>;
 
-    /// Why `call` cannot be taken in `state`, in words: `read 3, but the register holds 1`. Only asked when [`Model::step`] says so.
+    /// Explains why `call` is illegal in `state`, e.g. `read 3, but the register holds 1`. Called only if
+    /// [`Model::step`] returned `None`.
     fn refusal(&self, state: &Self::State, call: &Self::Call) -> String;
 
-    /// Whether `call` leaves *every* state in which it is legal as it is: a read, a compare-and-set that failed. A write
-    /// of the value that happens to be there is not pure, since elsewhere it changes the state. Unless a model says more, its role decides.
+    /// Returns whether `call` changes *no* state in which it is legal, like a read or a failed compare-and-set. A write
+    /// of the current value is not pure, because it changes other states. By default, the call's [`Role`] decides.
     fn is_pure(&self, call: &Self::Call) -> bool {
         self.role(call).is_some_and(Role::is_pure)
     }
 
-    /// Whether `call`, which is refused in `state`, is refused in every state that calls of this history lead to from there, however often
-    /// they are repeated: a counter that is only added to was never less than it is. A search then gives up what still needs that
-    /// call.
+    /// Returns whether `call`, which is illegal in `state`, is also illegal in every state reachable from it by
+    /// repeating calls of this history. For example, a grow-only counter never returns to a lower value. The search
+    /// uses this to prune.
     fn is_unreachable(&self, state: &Self::State, call: &Self::Call) -> bool {
         let _ = (state, call);
         false
     }
 
-    /// Whether finitely many calls lead to finitely many states, however often they are repeated: true of a register, false
-    /// of a counter or a queue.
+    /// Returns whether repeating a finite set of calls reaches only finitely many states: true for a register, false
+    /// for a counter or a queue.
     fn is_finite(&self) -> bool {
         false
     }
 
-    /// The kind of object that this is, if it is one of those about which more is known than how to search.
+    /// Returns the well-known data type that the model implements, which enables specialized algorithms.
     fn class(&self) -> Option<Class> {
         None
     }
 
-    /// What `call` does to an object of that class; `None` if it does something that such an object does not know.
+    /// Returns the meaning of `call` for the model's [`Class`], or `None` if the class has no such operation.
     fn role<'c>(&'c self, call: &'c Self::Call) -> Option<Role<'c>> {
         let _ = call;
         None
     }
 
-    /// About how many bytes `state` holds on the heap for itself, those it shares with other states aside. A search counts
-    /// them against its memory limit, which holds no better than this number is right.
+    /// Estimates the heap memory of `state`, excluding memory shared with other states. The memory limit is only as
+    /// accurate as this estimate.
     fn heap_bytes(&self, state: &Self::State) -> usize {
         let _ = state;
         0
     }
 
-    /// The part of the object that `operation` is on, where parts are independent of one another: the history is split by
-    /// it (locality: Herlihy and Wing 1990, theorem 1).
+    /// Returns the partition of `operation`. Partitions must be independent, and are checked separately (locality:
+    /// Herlihy and Wing 1990, theorem 1).
     fn partition(&self, operation: &Operation) -> Option<Value> {
         operation.key().cloned()
     }
 
-    /// The call in words: `write 3`, `read → 1`.
+    /// Formats a call for reports, e.g. `write 3` or `read → 1`.
     fn describe_call(&self, call: &Self::Call) -> String;
 
-    /// The state in words: `register = 1`.
+    /// Formats a state for reports, e.g. `register = 1`.
     fn describe_state(&self, state: &Self::State) -> String;
 }
 
-/// An operation that a model cannot make sense of. That is a wrong choice of model or a broken history, not a violation.
+/// An operation that the model cannot interpret. It indicates the wrong model or a malformed history, not a violation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ModelError {
-    /// No such function.
-    #[error("event {event}: the model {model} has no function {f:?}; it knows {known}")]
+    /// The model does not support the function.
+    #[error("event {event}: the model {model} has no function {f:?}; it supports {known}")]
     UnknownFunction {
         /// Index of the invocation.
         event: u64,
@@ -153,21 +154,21 @@ pub enum ModelError {
         f: String,
         /// The model's name.
         model: String,
-        /// What it knows, for a person.
+        /// The supported functions, comma-separated.
         known: String,
     },
     /// An argument or result of the wrong shape.
-    #[error("event {event}: {f} of the model {model} wants {expected}, but has {found}")]
+    #[error("event {event}: `{f}` of the model {model}: expected {expected}, found {found}")]
     WrongShape {
-        /// Index of the event that carries it.
+        /// Index of the offending event.
         event: u64,
         /// The function.
         f: String,
         /// The model's name.
         model: String,
-        /// What the model wants, for a person.
+        /// A description of the expected shape.
         expected: String,
-        /// What is there, as EDN.
+        /// The actual value, as EDN.
         found: String,
     },
 }

@@ -1,7 +1,8 @@
-//! What a checker says: three-valued, with evidence as data. This is the schema of `verdict.json`.
+//! Three-valued verdicts with structured evidence: the types of `verdict.json`.
 //!
-//! Reports draw it and decide nothing. Fields may be added within a schema version; a changed meaning raises
-//! [`Verdict::SCHEMA`]. Events are named by their index in the history. `docs/verdict.schema.json` describes the same for other programs.
+//! Events are identified by their index in the history, and operations by the index of their invocation. Fields may be
+//! added within a schema version; a change of meaning increments [`Verdict::SCHEMA`]. `docs/verdict.schema.json` is
+//! derived from these types and their comments.
 
 use std::collections::BTreeMap;
 
@@ -9,30 +10,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::check_spec::CheckSpec;
 
-/// Whether a history is what it should be. Never a bool: `Unknown` is not `Valid`.
+/// The result of a check. `unknown` is not a pass.
 ///
-/// The order is by gravity for a combination of checks: any `Invalid` outweighs all, any `Unknown` outweighs `Valid`.
+/// Values are ordered by severity, and several checks combine to their maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Validity {
-    /// Checked completely, and nothing was wrong.
+    /// The check was complete and found no violation.
     Valid,
-    /// Not decided: a budget ran out, or nothing was exercised.
+    /// The check hit a limit, or the history exercised too little.
     Unknown,
-    /// Wrong, with evidence.
+    /// The check found a violation.
     Invalid,
 }
 
-/// The verdict on a whole run or file.
+/// The verdict on a run or a history file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
     /// Version of this schema.
     pub schema: u32,
-    /// Version of Labrys that checked.
+    /// The version of Labrys that produced the verdict.
     pub labrys_version: String,
-    /// The gravest validity of all checks; `Unknown` when there are none.
+    /// The worst validity of all checks; unknown if there are none.
     pub validity: Validity,
-    /// One verdict per checker, in the order in which they were asked for.
+    /// One verdict per checker, in the order in which they ran.
     pub checks: Vec<CheckVerdict>,
     /// The specification that this verdict answers, including the model that was detected and the reading that was used.
     #[serde(default)]
@@ -71,7 +72,7 @@ impl Verdict {
     /// The version written by this release.
     pub const SCHEMA: u32 = 1;
 
-    /// The combination of `checks`.
+    /// Combines the verdicts of several checkers.
     #[must_use]
     pub fn of(checks: Vec<CheckVerdict>) -> Verdict {
         let validity = checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
@@ -98,20 +99,20 @@ impl Verdict {
 /// The verdict of one checker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckVerdict {
-    /// The checker: `linearizable`, `statistics`, `one-leader-per-term`, …
+    /// The checker's name, e.g. `linearizable` or `one-leader-per-term`.
     pub checker: String,
-    /// What it says.
+    /// Its result.
     pub validity: Validity,
-    /// One sentence for a person: why it is invalid or unknown; empty for most valid ones.
+    /// Why the result is invalid or unknown, in one sentence. Usually empty if it is valid.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The independent partitions (keys) that it checked one by one, where it does so, in order of key.
+    /// The verdicts on independent partitions, usually keys, sorted by key. Empty if the checker does not partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<PartitionVerdict>,
     /// Evidence that belongs to no partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<Evidence>,
-    /// Numbers by name: operations, configurations explored, milliseconds, bytes.
+    /// Named statistics, e.g. the number of operations or of explored configurations.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub statistics: BTreeMap<String, serde_json::Value>,
 }
@@ -135,7 +136,7 @@ impl CheckVerdict {
         }
     }
 
-    /// What it found in the whole history, then what it found in each partition.
+    /// Returns the evidence for the whole history, followed by that of each partition.
     pub fn all_evidence(&self) -> impl Iterator<Item = &Evidence> {
         self.evidence.iter().chain(self.partitions.iter().flat_map(|partition| &partition.evidence))
     }
@@ -144,31 +145,30 @@ impl CheckVerdict {
 /// The verdict on one partition of a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PartitionVerdict {
-    /// The key, as it is in the history file (JSON form); null for a history without keys.
+    /// The key as JSON; null if the history has no keys.
     pub key: serde_json::Value,
-    /// What was found.
+    /// The result for this partition.
     pub validity: Validity,
-    /// One sentence: why it is invalid or unknown.
+    /// Why the result is invalid or unknown, in one sentence.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The algorithm that decided: `wgl`, `breadth-first`, …
+    /// The deciding algorithm, e.g. `wgl` or `breadth-first`.
     pub algorithm: String,
     /// Number of operations in the partition.
     pub operations: u64,
-    /// What proves it invalid.
+    /// The evidence of a violation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<Evidence>,
-    /// What proves it valid, if it was asked for ([`crate::Context::linearization`]): its operations, each by the index of its
-    /// invocation, in an order that is legal for the model and respects real time. All that completed stand in it, and of those
-    /// that crashed the ones that took effect. It was checked by stepping the model through it.
+    /// A linearization, if one was requested: all completed operations and those crashed ones that took effect, by
+    /// invocation index. It has been replayed through the model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub linearization: Option<Vec<u64>>,
-    /// Numbers by name.
+    /// Named statistics.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub statistics: BTreeMap<String, serde_json::Value>,
 }
 
-/// Numbers by name, as verdicts have them.
+/// Collects named statistics.
 pub(crate) fn statistics(named: Vec<(&str, serde_json::Value)>) -> BTreeMap<String, serde_json::Value> {
     let mut statistics = BTreeMap::new();
     for (name, value) in named {
@@ -177,26 +177,27 @@ pub(crate) fn statistics(named: Vec<(&str, serde_json::Value)>) -> BTreeMap<Stri
     statistics
 }
 
-/// Evidence as data.
+/// The evidence of a violation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "kebab-case")]
 pub enum Evidence {
     /// No order of the operations that respects real time is legal for the model.
     NonLinearizable(NonLinearizable),
-    /// A statement about some events that breaks an invariant: two leaders in a term, unequal digests, a panic.
+    /// A violated invariant, e.g. two leaders in one term.
     Broken {
-        /// One sentence.
+        /// The violation, in one sentence.
         what: String,
-        /// The events it is about, by index; possibly none.
+        /// The indexes of the events involved; may be empty.
         #[serde(default)]
         events: Vec<u64>,
     },
-    /// Transactions that some isolation levels forbid.
+    /// A transactional anomaly.
     Anomaly(IsolationAnomaly),
 }
 
 impl Evidence {
-    /// What is wrong, and the events that it is about, by index; `None` for [`NonLinearizable`], which needs more than a sentence.
+    /// Returns the description and the indexes of the events involved; `None` for [`NonLinearizable`], which has no
+    /// one-sentence form.
     #[must_use]
     pub fn statement(&self) -> Option<(&str, Vec<u64>)> {
         match self {
@@ -212,21 +213,22 @@ impl Evidence {
     }
 }
 
-/// Transactions that no execution at some isolation levels has.
+/// An anomaly that some isolation levels forbid.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct IsolationAnomaly {
-    /// The name, as Elle has it: `G-single-item`.
+    /// Elle's name for the anomaly, e.g. `G-single-item`.
     pub name: String,
     /// The weakest isolation levels that it violates.
     pub violates: Vec<String>,
-    /// What is wrong, in words that call the transactions T1, T2 and so on.
+    /// A description that calls the transactions T1, T2 and so on.
     pub what: String,
-    /// The transactions. On a cycle, each comes before the next one, and the last before the first. Of a very long one the first thousand.
+    /// The transactions, at most 1,000. In a cycle, each precedes the next, and the last precedes the first.
     pub transactions: Vec<InvolvedTransaction>,
-    /// Of a cycle, why each transaction comes before the next one, in the same order.
+    /// For a cycle, the dependency from each transaction to the next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dependencies: Vec<TransactionDependency>,
-    /// Whether there is no shorter cycle of this kind among transactions that depend on these. If not, the search was too long.
+    /// Whether this is a shortest cycle of its kind in its strongly connected component. False if the search hit its
+    /// limit.
     pub is_shortest: bool,
 }
 
@@ -238,62 +240,61 @@ pub struct InvolvedTransaction {
     /// Index of the completion, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion: Option<u64>,
-    /// The transaction in words: `append x 1, read y → [2 3]`.
+    /// The transaction as text, e.g. `append x 1, read y → [2 3]`.
     pub description: String,
 }
 
-/// Why a transaction comes before another one.
+/// A dependency between two transactions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TransactionDependency {
     /// `ww`, `wr`, `rw`, `process` or `realtime`.
     pub kind: String,
-    /// The key that both accessed; null for an order that does not come from the data.
+    /// The key that both accessed; null for process and real-time order.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     pub key: serde_json::Value,
-    /// The reason in words: `T1 did not see T2's append of 8 to key 255, so T1 comes before T2`.
+    /// An explanation, e.g. `T1 did not see T2's append of 8 to key 255, so T1 comes before T2`.
     pub reason: String,
 }
 
-/// Why a partition cannot be linearized.
+/// The evidence that a partition is not linearizable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NonLinearizable {
-    /// Index of the completion event that ends the shortest prefix which cannot be linearized. Operations that are in flight
-    /// at its end are known by what they returned later.
+    /// Index of the completion that ends the shortest non-linearizable prefix. Operations that are still pending at
+    /// that point keep their later results.
     pub prefix_end: u64,
-    /// Index of the invocation of the operation which that event completes.
+    /// Invocation index of the operation that completes at `prefix_end`.
     pub operation: u64,
-    /// What is wrong with it, in a few words: `#1258 read 4 instead of 1`.
+    /// A short description, e.g. `#1258 read 4 instead of 1`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub headline: String,
-    /// A longest legal order of operations of that prefix which has all that completed before its end. Crashed operations
-    /// stand in it only where they are needed and count for nothing. (Where crashed operations make the search very large:
-    /// the longest of those that were found; where a polynomial algorithm decided: one that ends in whatever could be appended.) Only the last steps, if it is very long.
+    /// A longest legal order that includes every operation completed before `prefix_end`; only its last steps if it is
+    /// long. Crashed operations appear only where needed, and do not count towards the length. After a truncated search
+    /// or a polynomial algorithm, it is the longest order found, extended greedily.
     pub longest_linearization: Vec<Step>,
-    /// So many steps at its beginning were left out.
+    /// The number of steps omitted from the start of `longest_linearization`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub omitted_steps: u64,
-    /// The model's state after it, in words.
+    /// The model's state after that order.
     pub state: String,
-    /// For every operation that could come next: why the model refuses it, or why it leads nowhere.
+    /// The operations that could come next, each with the reason why it fails.
     pub candidates: Vec<Candidate>,
-    /// The configurations that are left just before `prefix_end`, of which none survives it: a few.
+    /// A sample of the configurations just before `prefix_end`. None of them survives that completion.
     #[serde(default, skip_serializing_if = "Surviving::is_empty")]
     pub surviving: Surviving,
-    /// A small part of the history that cannot be linearized either, and whose violation is one of the whole; if one was found.
+    /// A small non-linearizable subhistory whose violation implies one of the whole history, if one was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub minimal: Option<MinimalHistory>,
-    /// What of this is missing or less than it could be, and why: a budget ran out, or it failed. That the partition cannot
-    /// be linearized is certain all the same.
+    /// The parts of this explanation that are missing or incomplete. The verdict itself is certain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_short: Vec<CutShort>,
 }
 
-/// A part of an explanation that is missing, or less than it could be.
+/// A part of an explanation that is missing or incomplete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CutShort {
-    /// Which.
+    /// The affected part.
     pub part: ExplanationPart,
-    /// Why: `the time limit of 1s ran out`.
+    /// The cause, e.g. `the time limit of 1s ran out`.
     pub reason: String,
 }
 
@@ -301,7 +302,7 @@ pub struct CutShort {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ExplanationPart {
-    /// `prefix_end`: no order explains the prefix that ends there, but perhaps a shorter one is not explained either.
+    /// `prefix_end`: the prefix is not linearizable, but may not be the shortest.
     ShortestPrefix,
     /// `longest_linearization`, `state` and `candidates`.
     LongestLinearization,
@@ -311,53 +312,52 @@ pub enum ExplanationPart {
     MinimalHistory,
 }
 
-/// What is left of all orders just before the completion that none survives.
+/// The configurations just before the completion that none of them survives.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Surviving {
-    /// A few configurations: first that of the longest linearization, then those with the most operations linearized.
+    /// A sample: first the configuration of the longest linearization, then those with the most linearized operations.
     pub configurations: Vec<Configuration>,
-    /// So many more were found.
+    /// The number of further configurations that were found.
     #[serde(default)]
     pub omitted: u64,
-    /// Whether there are no others than these and the omitted ones, except such as follow from one of them by linearizing operations in
-    /// flight, and such as can do no more than one of them. If not, the search was narrow, or began at the order of the longest
-    /// linearization a little before the end of the prefix.
+    /// Whether the search was exhaustive, apart from configurations that are reachable from or dominated by those
+    /// found. If false, the search was bounded, or started from the longest linearization shortly before the end of the
+    /// prefix.
     #[serde(default)]
     pub is_all: bool,
 }
 
 impl Surviving {
-    /// Whether nothing is known.
+    /// Returns whether no configuration is known.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.configurations.is_empty()
     }
 }
 
-/// Where an order of the operations may be when all that completed before some event are linearized.
+/// A state of the search in which all operations that completed before some event are linearized.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Configuration {
-    /// The model's state, in words.
+    /// The model's state.
     pub state: String,
-    /// The operations in flight that are linearized already, by index of the invocation, ascending.
+    /// The pending operations that are already linearized, by ascending invocation index.
     pub linearized: Vec<u64>,
-    /// The crashed operations that took effect, likewise.
+    /// The crashed operations that took effect, by ascending invocation index.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crashed: Vec<u64>,
-    /// So many crashed operations that took effect, the first ones, are left out of `crashed`.
+    /// The number of operations omitted from the start of `crashed`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub omitted_crashed: u64,
-    /// For every operation that could come next: why the model refuses it, or why it leads nowhere.
+    /// The operations that could come next, each with the reason why it fails.
     pub candidates: Vec<Candidate>,
 }
 
-/// A part of a history that cannot be linearized, from which nothing can be left out: see [`crate::removal`] for what may be left
-/// out at all.
+/// A minimal counterexample: a non-linearizable subhistory from which no operation can be soundly removed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MinimalHistory {
     /// The operations, in order of invocation.
     pub operations: Vec<MinimalOperation>,
-    /// Whether it was tried for each operation whether it can be left out, with whatever has to go with it. If not, a budget ran out.
+    /// Whether the removal of every operation was tried. False if the budget ran out.
     pub is_minimal: bool,
 }
 
@@ -366,17 +366,16 @@ pub struct MinimalHistory {
 pub struct MinimalOperation {
     /// Index of the invocation.
     pub operation: u64,
-    /// The operation in words.
+    /// The operation as text.
     pub description: String,
-    /// The moment of its invocation, as in [`labrys_history::Operation::invoked_at`].
-    #[serde(alias = "invoked_ns")]
+    /// The time of its invocation: a timestamp or a position, depending on how the history is ordered.
     pub invoked_at: u64,
-    /// Index of the completion; none if it crashed, or completed behind the end of the shortest prefix that cannot be linearized:
-    /// the part cannot be linearized even if such operations may be left out.
+    /// Index of the completion. Absent if the operation crashed or completed after `prefix_end`; the counterexample
+    /// holds even though such operations are optional.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion: Option<u64>,
-    /// The moment of its completion.
-    #[serde(default, alias = "completed_ns", skip_serializing_if = "Option::is_none")]
+    /// The time of its completion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<u64>,
 }
 
@@ -389,19 +388,19 @@ fn is_zero(number: &u64) -> bool {
 pub struct Step {
     /// Index of the invocation.
     pub operation: u64,
-    /// The operation in words: `write 3`, `read → 1`.
+    /// The operation as text, e.g. `write 3` or `read → 1`.
     pub description: String,
-    /// The model's state after it, in words.
+    /// The model's state after the operation.
     pub state: String,
 }
 
-/// An operation that could have come next, and why it does not help.
+/// An operation that could come next in a linearization, but does not lead to a complete one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Candidate {
     /// Index of the invocation.
     pub operation: u64,
-    /// The operation in words.
+    /// The operation as text.
     pub description: String,
-    /// The model's reason: `read 3, but the register holds 1`.
+    /// The reason, e.g. `read 3, but the register holds 1`.
     pub reason: String,
 }

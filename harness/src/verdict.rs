@@ -154,7 +154,7 @@ mod tests {
             options.resolve(Seed(1)).expect("a configuration").consistency
         };
         assert_eq!([guarantee(""), guarantee("consistency = 'pram'")], ["causal", "pram"]);
-        // A client does not see its last write. Another one reads both values in their order.
+        // One client misses its own last write. Another reads both values in order.
         let event = |(index, (process, kind, f, value)): (u64, (u64, EventKind, &str, Value))| {
             let mut event = Event::new(index, index, Process::Client(process), kind, f, value);
             event.key = Some(Value::Int(0));
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn transactions_on_registers_are_decided_where_no_anomaly_is_found() {
-        // The third one sees a part of each of the others.
+        // The third transaction sees half of each of the other two.
         let transactions = ["[[:w :x 1] [:w :y 1]]", "[[:w :x 2] [:w :y 2]]", "[[:r :x 1] [:r :y 2]]"];
         let mut events = Vec::new();
         for kind in [EventKind::Invoke, EventKind::Ok] {

@@ -1,12 +1,10 @@
-//! `cargo bench -p labrys-history`: how fast histories are read, written and recorded.
+//! `cargo bench -p labrys-history`: the throughput of reading, writing and recording histories.
 //!
-//! Prints the best of a few rounds, in MB/s (10^6 bytes of the file) and events/s: the best, because everything else that
-//! a machine does only ever makes it slower. Reading and writing are measured by the time that all
-//! threads had a core; recording, by the clock on the wall. The histories are made here, the same each time: `register` is a cas-register
-//! with independent keys, `transactions` has lists of reads and appends, as Elle's workloads have, `store` is what a Go program that
-//! tests a key-value store writes for Porcupine.
+//! Prints the best of a few rounds in MB/s (10^6 bytes) and events/s. Reading and writing are measured in CPU time,
+//! recording in wall time. The histories are deterministic: `register` has CAS registers with independent keys,
+//! `transactions` is list-append, and `store` is a Porcupine log of a key-value store.
 //!
-//! With words, as in `cargo bench -p labrys-history -- 'read porcupine' 'read jsonl'`, only what has one of them in its name is measured.
+//! Arguments filter the benchmarks by name: `cargo bench -p labrys-history -- 'read porcupine' 'read jsonl'`.
 
 use std::hint::black_box;
 use std::io::Write;
@@ -19,7 +17,7 @@ use rustix::time::ClockId;
 
 const ROUNDS: u32 = 5;
 
-/// The time that the threads of this process have had a core, together.
+/// The CPU time of all threads of this process.
 const CORES: ClockId = ClockId::ProcessCPUTime;
 
 fn main() {
@@ -30,7 +28,7 @@ fn main() {
     for (name, history) in [("register", register(events)), ("transactions", transactions(events / 4))] {
         let json = written(&history, Format::JsonLines);
         let count = history.events().len();
-        // The others are other notations of the same.
+        // The other formats are variants of these.
         let formats =
             Format::ALL.iter().filter(|format| Format::WRITABLE.contains(format) || **format == Format::Json);
         for format in formats.copied() {
@@ -56,7 +54,7 @@ fn main() {
     }
 }
 
-/// The words on the command line.
+/// Returns the filters from the command line.
 fn words() -> impl Iterator<Item = String> {
     std::env::args().skip(1).filter(|argument| !argument.starts_with("--"))
 }
@@ -70,7 +68,7 @@ fn read(text: &[u8], format: Format) -> History {
     read_bytes(text, "bench", &options).expect("it was written by us").history
 }
 
-/// The history in that format; those that Labrys only reads are made here.
+/// Encodes the history, also in formats that Labrys cannot write.
 fn written(history: &History, format: Format) -> Vec<u8> {
     let mut text = Vec::new();
     if format == Format::Json {
@@ -99,7 +97,7 @@ fn now_ns(clock: ClockId) -> u64 {
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
-/// Runs `work` some times and prints the best.
+/// Runs `work` several times and prints the best result.
 fn measure<T>(clock: ClockId, name: &str, bytes: usize, events: usize, mut work: impl FnMut() -> T) {
     if !is_chosen(name) {
         return;
@@ -109,14 +107,14 @@ fn measure<T>(clock: ClockId, name: &str, bytes: usize, events: usize, mut work:
         let start_ns = now_ns(clock);
         let result = black_box(work());
         best_ns = best_ns.min(now_ns(clock) - start_ns);
-        // Freeing is not what is measured.
+        // Exclude deallocation from the measurement.
         drop(result);
     }
     let seconds = best_ns.max(1) as f64 / 1e9;
     println!("{name:<34} {:>9.0} {:>12.0}", bytes as f64 / 1e6 / seconds, events as f64 / seconds);
 }
 
-/// Records all events into a file in the temporary directory, each thread those of its own processes.
+/// Records all events to a temporary file, with the processes divided among the threads.
 fn record(history: &History, threads: u64) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("history.jsonl");
@@ -138,7 +136,7 @@ fn record(history: &History, threads: u64) {
     recorder.finish().expect("there is room on the disk");
 }
 
-/// A small generator of numbers that look random (an LCG of Knuth's, MMIX), so that the text is not all alike.
+/// Knuth's MMIX linear congruential generator.
 struct Numbers(u64);
 
 impl Numbers {
@@ -152,8 +150,7 @@ impl Numbers {
     }
 }
 
-/// `count` events of ten processes, invocations and completions in turn, made by `operation`: function, key, argument,
-/// result.
+/// Generates `count` events of ten processes. `operation` returns the function, key, argument and result.
 fn history(
     count: usize,
     mut operation: impl FnMut(&mut Numbers) -> (&'static str, Option<Value>, Value, Value),
@@ -183,7 +180,7 @@ fn history(
     History::new(events).expect("made by the rules")
 }
 
-/// Operations of ten clients on a hundred keys, without line breaks, each written down when it returns.
+/// Generates a single-line Porcupine log of ten clients on 100 keys, in completion order.
 fn store(operations: u64) -> Vec<u8> {
     let mut numbers = Numbers(1);
     let mut text = b"[".to_vec();

@@ -1,13 +1,11 @@
-//! [`Clock`]: where the times of events come from.
-//!
-//! The only module of this crate that reads the real clock.
+//! [`Clock`]: the source of event timestamps. This is the only module of the crate that reads the real clock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-/// A source of time that starts at zero with the run and never runs backwards.
+/// A monotonic clock that starts at zero with the run.
 pub trait Clock: Send + Sync {
-    /// Nanoseconds since the start of the run.
+    /// Returns the nanoseconds since the start of the run.
     fn now_ns(&self) -> u64;
 }
 
@@ -17,14 +15,14 @@ impl<C: Clock + ?Sized> Clock for std::sync::Arc<C> {
     }
 }
 
-/// The machine's monotonic clock. Wall-clock jumps, which faults may cause, do not touch it.
+/// The machine's monotonic clock, which clock faults do not affect.
 #[derive(Clone, Copy, Debug)]
 pub struct MonotonicClock {
     start: Instant,
 }
 
 impl MonotonicClock {
-    /// A clock whose zero is now.
+    /// Returns a clock that starts now.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "this is the one place where real time enters")]
     pub fn start() -> MonotonicClock {
@@ -39,25 +37,25 @@ impl Clock for MonotonicClock {
     }
 }
 
-/// A clock that stands still until it is moved: for tests and simulations.
+/// A manually advanced clock, for tests and simulations.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now_ns: AtomicU64,
 }
 
 impl ManualClock {
-    /// A clock that stands at `now_ns`.
+    /// Returns a clock that reads `now_ns`.
     #[must_use]
     pub fn at(now_ns: u64) -> ManualClock {
         ManualClock { now_ns: AtomicU64::new(now_ns) }
     }
 
-    /// Sets the time, also to an earlier one; a [`Recorder`](crate::Recorder) never lets that show in a history.
+    /// Sets the time. It may go backwards: a [`Recorder`](crate::Recorder) keeps timestamps monotonic.
     pub fn set(&self, now_ns: u64) {
         self.now_ns.store(now_ns, Ordering::SeqCst);
     }
 
-    /// Moves on by `by_ns`.
+    /// Advances the time by `by_ns`.
     pub fn advance(&self, by_ns: u64) {
         self.now_ns.fetch_add(by_ns, Ordering::SeqCst);
     }

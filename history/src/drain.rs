@@ -38,7 +38,7 @@ fn is_drain(event: &Event) -> bool {
     &*event.f == DRAIN && event.process.is_client()
 }
 
-/// The values that a drain returned, if its result lists them.
+/// Returns the values in the result of a drain, if it is a collection.
 fn drained(result: &Value) -> Option<&[Value]> {
     match result {
         Value::Nil => Some(&[]),
@@ -66,7 +66,8 @@ impl Drains {
         let has_crashed = |(_, completed): &(usize, Option<usize>)| {
             completed.is_none_or(|completed| events[completed].kind == EventKind::Info)
         };
-        // The number above is too small with several keys or initial values, and an empty queue would then be a violation.
+        // With several keys or initial values, `crashed_take` is too small, so an empty queue would be a false
+        // violation.
         let empty: &[Value] = if all.iter().any(has_crashed) { &[] } else { &[Value::Nil] };
         for (invoked, completed) in all {
             let taken = match completed.map(|completed| &events[completed]) {

@@ -27,19 +27,19 @@ pub(crate) fn process(value: &Value, names: &Names) -> Option<Process> {
     }
 }
 
-/// The process that an event belongs to: a client of the system, unless its name is [`Process::NEMESIS`] or [`Process::OBSERVER`].
+/// The process of an event. It is a client unless it is named [`Process::NEMESIS`] or [`Process::OBSERVER`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Process {
-    /// A client process with a number, as Jepsen and Labrys name them.
+    /// A numbered client, as in Jepsen and Labrys.
     Client(u64),
-    /// A process with a name: the nemesis, the observer, or a client of another program's history.
+    /// The nemesis, the observer, or a named client in another program's history.
     Named(Text),
 }
 
 impl Process {
-    /// The name of the process whose events are faults applied and undone.
+    /// The process that applies and undoes faults.
     pub const NEMESIS: &'static str = "nemesis";
-    /// The name of the process whose events are what the harness saw of the nodes: leaders, terms, digests, exits.
+    /// The process that records the harness's observations of the nodes: leaders, terms, digests and exits.
     pub const OBSERVER: &'static str = "observer";
 
     /// The nemesis.
@@ -54,7 +54,7 @@ impl Process {
         Process::Named(Self::OBSERVER.into())
     }
 
-    /// The process that a file calls `name`. A number in quotation marks is a number: files that mix `0` and `"0"` mean one client.
+    /// Parses a process name. Numeric strings are numbers, so `0` and `"0"` are the same client.
     pub(crate) fn called(name: &str, intern: impl FnOnce(&str) -> Text) -> Process {
         let is_plain = name == "0" || !name.starts_with(['0', '+']);
         match name.parse() {
@@ -63,7 +63,7 @@ impl Process {
         }
     }
 
-    /// Whether its events are operations on the system.
+    /// Returns whether this is a client of the system.
     #[must_use]
     pub fn is_client(&self) -> bool {
         match self {
@@ -72,7 +72,7 @@ impl Process {
         }
     }
 
-    /// The number of a client process that has one.
+    /// Returns the number of a numbered client.
     #[must_use]
     pub fn number(&self) -> Option<u64> {
         if let Process::Client(number) = self { Some(*number) } else { None }
@@ -88,23 +88,23 @@ impl fmt::Display for Process {
     }
 }
 
-/// What an event says of its operation.
+/// The type of an event: an invocation, or the outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EventKind {
-    /// The operation begins: nothing of it can have reached the system before.
+    /// The operation begins. It cannot have reached the system earlier.
     Invoke,
     /// It happened.
     Ok,
     /// It definitely did not happen, and never will.
     Fail,
-    /// Nobody knows: it may have happened, may happen at any later time, or never. Events of named processes, which are
-    /// no operations on the system, are all `info`.
+    /// The outcome is unknown: the operation may take effect at any time after its invocation, or never. All events of
+    /// the nemesis and the observer have this kind.
     Info,
 }
 
 impl EventKind {
-    /// The word in a history file: `invoke`, `ok`, `fail`, `info`.
+    /// Returns the name in history files: `invoke`, `ok`, `fail` or `info`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -115,7 +115,7 @@ impl EventKind {
         }
     }
 
-    /// The kind with that word in a history file.
+    /// Parses the name of a kind.
     #[must_use]
     pub fn named(name: &str) -> Option<EventKind> {
         let kinds = [EventKind::Invoke, EventKind::Ok, EventKind::Fail, EventKind::Info];
@@ -129,10 +129,10 @@ impl fmt::Display for EventKind {
     }
 }
 
-/// One event of a history. Histories have millions of them: what few of them have is in [`Details`].
+/// One event of a history. Histories have millions, so rare fields are boxed in [`Details`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Position in the history, from 0, without gaps in what the recorder writes.
+    /// The position in the history. The recorder counts from 0 without gaps.
     pub index: u64,
     /// Nanoseconds since the start of the run, by a monotonic clock.
     pub time_ns: u64,
@@ -142,16 +142,17 @@ pub struct Event {
     pub kind: EventKind,
     /// The function: `read`, `write`, `cas`, …
     pub f: Text,
-    /// The independent key that the operation is on, where the workload has such keys.
+    /// The independent key, if the workload has keys.
     pub key: Option<Value>,
-    /// Argument in an invocation, result in a completion. A `cas` has `[expected new]`; a read is invoked with nil.
+    /// The argument of an invocation, or the result of a completion. A `cas` has `[expected new]`; a read is invoked
+    /// with nil.
     pub value: Value,
-    /// Its error and further fields, if it has any.
+    /// The error and the extra fields.
     pub details: Details,
 }
 
 impl Event {
-    /// An event without key, error or further fields.
+    /// Creates an event without a key, an error or extra fields.
     pub fn new(
         index: u64,
         time_ns: u64,
@@ -163,13 +164,13 @@ impl Event {
         Event { index, time_ns, process, kind, f: f.into(), key: None, value, details: Details::default() }
     }
 
-    /// Why it failed, or why nobody knows.
+    /// Returns the error of a `fail` or an `info`.
     #[must_use]
     pub fn error(&self) -> Option<&Value> {
         self.details.error()
     }
 
-    /// Whatever else the file said about the event, kept for writing it again; by name.
+    /// Returns the file's other fields of the event, by name.
     #[must_use]
     pub fn extra(&self) -> &[(Text, Value)] {
         self.details.extra()
@@ -195,7 +196,7 @@ impl Event {
         self.details = Details::new(self.error().cloned(), extra);
     }
 
-    /// The same with this error.
+    /// Sets the error.
     #[must_use]
     pub fn with_error(mut self, error: Option<Value>) -> Event {
         self.details = Details::new(error, self.extra().to_vec());
@@ -203,7 +204,7 @@ impl Event {
     }
 }
 
-/// What few events have. One word; nothing else if there is nothing.
+/// The error and the extra fields of an event. One word, with no allocation if both are absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Details(Option<Arc<Filled>>);
 
@@ -214,27 +215,27 @@ struct Filled {
 }
 
 impl Details {
-    /// Why an event failed, or why nobody knows; and whatever else a file says about it, by name.
+    /// Creates the details from an error and named extra fields.
     #[must_use]
     pub fn new(error: Option<Value>, extra: Vec<(Text, Value)>) -> Details {
         let is_empty = error.is_none() && extra.is_empty();
         Details((!is_empty).then(|| Arc::new(Filled { error, extra })))
     }
 
-    /// Why it failed, or why nobody knows.
+    /// Returns the error.
     #[must_use]
     pub fn error(&self) -> Option<&Value> {
         self.0.as_ref()?.error.as_ref()
     }
 
-    /// Whatever else the file said, by name.
+    /// Returns the extra fields, by name.
     #[must_use]
     pub fn extra(&self) -> &[(Text, Value)] {
         self.0.as_ref().map_or(&[], |details| &details.extra)
     }
 }
 
-/// An event to be recorded: everything but index and time, which are the recorder's to give.
+/// An event without its index and time, which the recorder assigns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
     /// Who.
@@ -243,28 +244,28 @@ pub struct Draft {
     pub kind: EventKind,
     /// The function.
     pub f: Text,
-    /// The independent key, where the workload has such keys.
+    /// The independent key, if the workload has keys.
     pub key: Option<Value>,
     /// Argument or result.
     pub value: Value,
-    /// Why it failed, or why nobody knows.
+    /// The error of a `fail` or an `info`.
     pub error: Option<Value>,
     /// The node that the operation was sent to. Stored as the extra field `node`.
     pub node: Option<Text>,
 }
 
 impl Draft {
-    /// A draft without key or error.
+    /// Creates a draft without a key or an error.
     pub fn new(process: Process, kind: EventKind, f: impl Into<Text>, value: Value) -> Draft {
         Draft { process, kind, f: f.into(), key: None, value, error: None, node: None }
     }
 
-    /// The invocation of `f` by the client process number `process`.
+    /// Creates the invocation of `f` by client `process`.
     pub fn invoke(process: u64, f: impl Into<Text>, value: Value) -> Draft {
         Draft::new(Process::Client(process), EventKind::Invoke, f, value)
     }
 
-    /// A completion of what `invocation` began: same process, function and key.
+    /// Creates a completion with the process, function and key of `invocation`.
     #[must_use]
     pub fn completion(invocation: &Event, kind: EventKind, value: Value) -> Draft {
         let mut draft = Draft::new(invocation.process.clone(), kind, invocation.f.clone(), value);
@@ -272,14 +273,14 @@ impl Draft {
         draft
     }
 
-    /// The same with an independent key.
+    /// Sets the independent key.
     #[must_use]
     pub fn with_key(mut self, key: Option<Value>) -> Draft {
         self.key = key;
         self
     }
 
-    /// The same with an error.
+    /// Sets the error.
     #[must_use]
     pub fn with_error(mut self, error: Option<Value>) -> Draft {
         self.error = error;
@@ -293,7 +294,7 @@ impl Draft {
         self
     }
 
-    /// The event that this is at that position and time.
+    /// Converts the draft to an event with this index and time.
     #[must_use]
     pub fn at(self, index: u64, time_ns: u64) -> Event {
         let Draft { process, kind, f, key, value, error, node } = self;

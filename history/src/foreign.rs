@@ -1,11 +1,11 @@
-//! Events as other programs write them, with fields that may be missing.
+//! Events from other programs, whose fields may be missing.
 
 use crate::event::MISSING;
 use crate::normalize::split_key;
 use crate::times::Time;
 use crate::{Details, Event, EventKind, Process, Text, Value};
 
-/// An event as another program's file has it.
+/// An event as it appears in another program's file.
 #[derive(Debug, Default)]
 pub(crate) struct ForeignEvent {
     pub(crate) index: Option<u64>,
@@ -17,18 +17,18 @@ pub(crate) struct ForeignEvent {
     pub(crate) value: Value,
     pub(crate) error: Option<Value>,
     pub(crate) extra: Vec<(Text, Value)>,
-    /// The file says that `value` is `[key value]`.
+    /// Whether the file declares `value` to be `[key value]`.
     pub(crate) independent: bool,
-    /// `value` may be deeper by one than a value may be, so that a tuple of the deepest key and value can be read.
+    /// Whether `value` may exceed the depth limit by one, which only a `[key value]` pair may.
     pub(crate) may_be_too_deep: bool,
 }
 
 impl ForeignEvent {
-    /// The event as ours. What the file does not say of index and time is [`MISSING`]; a missing process is the client 0. A fraction has
-    /// no nanoseconds before the unit of the file is known.
+    /// Converts to an [`Event`]. A missing index or time becomes [`MISSING`], and so does a fractional time until the
+    /// file's unit is known. A missing process is client 0.
     ///
     /// # Errors
-    /// What was expected, if the file does not say what kind of event this is.
+    /// Fails if the event has no type.
     pub(crate) fn event(self) -> Result<Event, String> {
         let kind = self.kind.ok_or("expected a field :type, one of :invoke, :ok, :fail and :info")?;
         let mut event = Event {

@@ -1,4 +1,4 @@
-//! [`History`]: events in order, and the view of them as operations.
+//! [`History`]: a list of events, and its view as operations.
 
 use rustc_hash::FxHashMap;
 
@@ -25,42 +25,42 @@ impl Eq for History {}
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completion<'h> {
-    /// It happened, with this result.
+    /// The operation took effect, with this result.
     Ok {
-        /// When, in nanoseconds since the start.
+        /// The time of the completion, in nanoseconds since the start.
         time_ns: u64,
         /// The index of the completing event.
         index: u64,
         /// The result.
         value: &'h Value,
     },
-    /// It did not happen.
+    /// The operation did not take effect.
     Fail {
-        /// When, in nanoseconds since the start.
+        /// The time of the completion, in nanoseconds since the start.
         time_ns: u64,
         /// The index of the completing event.
         index: u64,
-        /// What the completion carried: for a failed compare-and-set that "compared unequal", an observation.
+        /// The completion's value.
         value: &'h Value,
-        /// The reason, if one was recorded.
+        /// The error, if one was recorded.
         error: Option<&'h Value>,
     },
-    /// It may happen at any time after its invocation, or never. Without index and time if the history ends while the
-    /// operation is open.
+    /// The operation may take effect at any time after its invocation, or never. It has no index or time if it never
+    /// completed.
     Info {
-        /// When the client gave up, in nanoseconds since the start.
+        /// The time when the client gave up, in nanoseconds since the start.
         time_ns: Option<u64>,
         /// The index of the completing event.
         index: Option<u64>,
-        /// What the completion carried.
+        /// The completion's value.
         value: &'h Value,
-        /// The reason, if one was recorded.
+        /// The error, if one was recorded.
         error: Option<&'h Value>,
     },
 }
 
 impl Completion<'_> {
-    /// The index of the completing event, if there is one.
+    /// Returns the index of the completing event, if there is one.
     #[must_use]
     pub fn index(&self) -> Option<u64> {
         match *self {
@@ -69,7 +69,7 @@ impl Completion<'_> {
         }
     }
 
-    /// When the completing event was recorded, if there is one.
+    /// Returns the time of the completing event, if there is one.
     #[must_use]
     pub fn time_ns(&self) -> Option<u64> {
         match *self {
@@ -78,7 +78,7 @@ impl Completion<'_> {
         }
     }
 
-    /// The kind of the completing event; `Info` for an operation that the history leaves open.
+    /// Returns the kind of the completing event, or `Info` if there is none.
     #[must_use]
     pub fn kind(&self) -> EventKind {
         match self {
@@ -89,9 +89,7 @@ impl Completion<'_> {
     }
 }
 
-/// An invocation with its completion.
-///
-/// Three words: everything else stays where it is, in the events.
+/// An invocation with its completion. It borrows both events, and takes three words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation<'h> {
     invocation: &'h Event,
@@ -100,8 +98,7 @@ pub struct Operation<'h> {
 }
 
 impl<'h> Operation<'h> {
-    /// The operation that `invocation` begins and `completion` ends, if anything does. `None` if they are not an invocation of a client
-    /// process and a completion of that process.
+    /// Pairs two events. Returns `None` unless they are an invocation and a completion of the same client.
     #[must_use]
     pub fn new(
         invocation: &'h Event,
@@ -114,7 +111,7 @@ impl<'h> Operation<'h> {
         fits.then_some(Operation { invocation, completion, order_by })
     }
 
-    /// The client process.
+    /// Returns the client process.
     #[must_use]
     pub fn process(&self) -> &'h Process {
         &self.invocation.process
@@ -126,7 +123,7 @@ impl<'h> Operation<'h> {
         &self.invocation.f
     }
 
-    /// The independent key, if the workload has them.
+    /// Returns the independent key, if the workload has keys.
     #[must_use]
     pub fn key(&self) -> Option<&'h Value> {
         self.invocation.key.as_ref()
@@ -138,7 +135,7 @@ impl<'h> Operation<'h> {
         &self.invocation.value
     }
 
-    /// The field of its completion with this name, among those that have no meaning of their own.
+    /// Returns the completion's extra field `name`.
     #[must_use]
     pub fn completion_field(&self, name: &str) -> Option<&'h Value> {
         self.completion?.field(name)
@@ -156,32 +153,32 @@ impl<'h> Operation<'h> {
         self.completion.map_or(&[], Event::extra)
     }
 
-    /// When it was invoked, in nanoseconds since the start.
+    /// Returns the time of the invocation, in nanoseconds since the start.
     #[must_use]
     pub fn invoke_time_ns(&self) -> u64 {
         self.invocation.time_ns
     }
 
-    /// The index of the invoking event: the name of the operation in every verdict and report.
+    /// Returns the index of the invocation, which identifies the operation in verdicts and reports.
     #[must_use]
     pub fn invoke_index(&self) -> u64 {
         self.invocation.index
     }
 
-    /// What the moments of its ends are.
+    /// Returns whether indexes or timestamps define its real-time order.
     #[must_use]
     pub fn order_by(&self) -> OrderBy {
         self.order_by
     }
 
-    /// The moment of its invocation in the real-time order: moments are numbers that are compared with each other, and not times. An
-    /// operation precedes another one if it completed at a smaller moment than that at which the other was invoked.
+    /// Returns the position of the invocation in the real-time order: an index or a timestamp. Operation `a` precedes
+    /// `b` if `a.completed_at() < b.invoked_at()`.
     #[must_use]
     pub fn invoked_at(&self) -> u64 {
         self.moment(self.invocation)
     }
 
-    /// The moment of its completion in the real-time order; none if the history ends while it is open.
+    /// Returns the position of the completion in the real-time order, or `None` if it never completed.
     #[must_use]
     pub fn completed_at(&self) -> Option<u64> {
         self.completion.map(|completion| self.moment(completion))
@@ -194,7 +191,7 @@ impl<'h> Operation<'h> {
         }
     }
 
-    /// How it ended.
+    /// Returns the outcome.
     #[must_use]
     pub fn completion(&self) -> Completion<'h> {
         let Some(event) = self.completion else {
@@ -212,8 +209,7 @@ impl<'h> Operation<'h> {
 }
 
 impl History {
-    /// A history of events that are known to keep the invariants (see the crate's documentation): those of a recorder, or
-    /// of a reader that has validated them.
+    /// Creates a history from events that are known to satisfy the [invariants](crate), e.g. those of a recorder.
     #[must_use]
     pub fn from_validated(events: Vec<Event>) -> History {
         History { events, ..History::default() }
@@ -235,15 +231,15 @@ impl History {
         &self.source
     }
 
-    /// The same history, in which not the order of the events but that of their times says which operation came first: operations of
-    /// different clients that touch at one time are concurrent.
+    /// Sets the source of the real-time order. With [`OrderBy::Time`], operations of different clients whose timestamps
+    /// tie are concurrent.
     #[must_use]
     pub fn ordered_by(mut self, order_by: OrderBy) -> History {
         self.order_by = order_by;
         self
     }
 
-    /// The same history with times from the first event on, if they count from a time long before it: from 1970, or since the machine started.
+    /// Rebases the timestamps to the first event if they count from a distant epoch, such as 1970 or boot.
     #[must_use]
     pub fn timed_from_start(mut self) -> History {
         const DAY_NS: u64 = 86_400_000_000_000;
@@ -254,14 +250,13 @@ impl History {
         self
     }
 
-    /// What says which of two operations came first. [`OrderBy::Time`] only where no order of the events can say it.
+    /// Returns the source of the real-time order. It is [`OrderBy::Time`] only if no event order can express it.
     #[must_use]
     pub fn order_by(&self) -> OrderBy {
         self.order_by
     }
 
-    /// A history of events from anywhere: an error if they break one of the invariants, with the position of the event
-    /// that does.
+    /// Validates `events`. The error has the position of the first event that violates an invariant.
     pub fn new(events: Vec<Event>) -> Result<History, (usize, Problem)> {
         let mut validator = Validator::default();
         for (position, event) in events.iter().enumerate() {
@@ -270,26 +265,26 @@ impl History {
         Ok(History::from_validated(events))
     }
 
-    /// The events, in order.
+    /// Returns the events, in order.
     #[must_use]
     pub fn into_events(self) -> Vec<Event> {
         self.events
     }
 
-    /// The event with this index: what a verdict or a report names. O(log n).
+    /// Returns the event with this index. O(log n).
     #[must_use]
     pub fn event(&self, index: u64) -> Option<&Event> {
         let position = self.events.binary_search_by_key(&index, |event| event.index).ok()?;
         self.events.get(position)
     }
 
-    /// All events, in order.
+    /// Returns the events, in order.
     #[must_use]
     pub fn events(&self) -> &[Event] {
         &self.events
     }
 
-    /// The client operations in order of invocation. O(n) time; 24 bytes of memory for each.
+    /// Returns the client operations in invocation order. O(n) time, and 24 bytes per operation.
     #[must_use]
     pub fn operations(&self) -> Vec<Operation<'_>> {
         let invocations = self.events.iter().filter(|event| is_invocation(event)).count();
@@ -306,8 +301,8 @@ impl History {
         operations
     }
 
-    /// The client operations by independent key, the keys in order of their first invocation, the operations of each in
-    /// order of invocation. Operations without a key come under `None`. O(n) time and memory.
+    /// Groups the client operations by independent key. Keys and operations are in invocation order, and operations
+    /// without a key are under `None`. O(n).
     #[must_use]
     pub fn by_key(&self) -> Vec<(Option<&Value>, Vec<Operation<'_>>)> {
         let mut groups: Vec<(Option<&Value>, Vec<Operation<'_>>)> = Vec::new();
@@ -322,7 +317,7 @@ impl History {
         groups
     }
 
-    /// Events of the process called `name` ([`Process::NEMESIS`], [`Process::OBSERVER`]), in order.
+    /// Returns the events of the process `name`, e.g. [`Process::NEMESIS`], in order.
     pub fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Event> {
         self.events.iter().filter(move |event| matches!(&event.process, Process::Named(n) if &**n == name))
     }

@@ -1,16 +1,16 @@
-//! [`Items`]: the elements of a collection, that many hold at once.
+//! [`Items`]: an immutable shared slice.
 
 use std::fmt;
 use std::ops::Deref;
 
 use triomphe::ThinArc;
 
-/// Elements that never change, in order. One word, so that a [`Value`](crate::Value) is two; to clone it, however many they are, is to
-/// count one more who holds them. It is made in one allocation of the right size from anything that knows its length.
+/// An immutable, reference-counted slice: cloning is O(1). It is a thin pointer, so that a [`Value`](crate::Value)
+/// takes two words.
 pub struct Items<T>(ThinArc<(), T>);
 
 impl<T> Items<T> {
-    /// The elements that `elements` gives.
+    /// Collects `elements` with a single allocation.
     pub fn of<I>(elements: I) -> Items<T>
     where
         I: IntoIterator<Item = T>,

@@ -1,16 +1,15 @@
-//! The shared vocabulary of Labrys: what a client did to a system, and when.
+//! Histories: the record of what clients did to a system, and when. This crate reads, writes and validates them, and
+//! knows no model, system or fault.
 //!
 //! A *history* is a list of [`Event`]s. A client operation is a pair of them: an *invocation* and a *completion* (`ok`,
-//! `fail` or `info`) of the same process. The names and their meaning are Jepsen's.
+//! `fail` or `info`) of the same process. The terms are Jepsen's.
 //!
-//! This crate knows no model, no store and no fault: it reads, writes and validates.
+//! The readers check these invariants of a [`History`], and the recorder maintains them:
+//! - Timestamps never decrease.
+//! - A process has at most one pending operation.
+//! - A completion matches the pending invocation of its process.
 //!
-//! Invariants of a [`History`], checked when one is read and kept by the recorder:
-//! - times never decrease in the order of events;
-//! - a process has at most one open operation;
-//! - a completion belongs to an open invocation of the same process.
-//!
-//! The order of the events is the real-time order ([`OrderBy`] has the exception).
+//! The order of the events is the real-time order; see [`OrderBy`] for the exception.
 
 #![warn(missing_docs)]
 

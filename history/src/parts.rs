@@ -1,32 +1,32 @@
-//! Long texts, which several threads read in parts.
+//! Parses long texts in parallel, by speculation.
 //!
-//! A text has items one after the other, such as operations. Where an item begins in the middle of the text, only a thread that has read all before
-//! it can know. So this is guessed: where the text is like the beginning of the first item. A guess is right if the thread that reads the part before
-//! comes to that very place; behind a wrong one, a single thread reads on. The result is that of a single thread, whatever was guessed.
+//! A text is a sequence of items, such as operations. Their boundaries are unknown without parsing everything before
+//! them, so they are guessed: wherever the text matches the start of the first item. A guess is confirmed if the parser
+//! of the previous part ends exactly there. After a wrong guess, parsing continues on one thread. The result always
+//! equals that of a sequential parse.
 
 use memchr::memmem;
 use rayon::iter::{IndexedParallelIterator, IntoParallelIterator, ParallelIterator};
 
 use crate::diagnostic::Diagnostic;
 
-/// About how long a part of a text is that one thread reads: long enough that it is busy for a while, short enough that all threads are until
-/// the end.
+/// The approximate size of a part: large enough to amortize the overhead, and small enough to balance the load.
 pub(crate) const PART_BYTES: usize = 1 << 19;
 
-/// The most parts that are read before their items are taken: until then, these need memory.
+/// The maximum number of parsed parts in memory.
 const PARTS_AT_A_TIME: usize = 32;
 
-/// What was read of a part of a text.
+/// The result of parsing one part.
 pub(crate) struct Part<T> {
-    /// The items that begin in it, each with the place where it does.
+    /// The items that start in the part, with their offsets.
     items: Vec<(usize, T)>,
-    /// Where the next item begins, if there is one.
+    /// The offset of the next item, if there is one.
     next: Result<Option<usize>, Diagnostic>,
 }
 
 impl<T> Part<T> {
-    /// The items of `source` that begin before `end`, up to the first error. `find_next` goes to the next item, if there is one, and returns the place
-    /// where it begins; then `read` reads it.
+    /// Parses the items that start before `end`, up to the first error. `find_next` advances to the next item and
+    /// returns its offset; `read` parses it.
     pub(crate) fn read<S>(
         mut source: S,
         end: usize,
@@ -48,17 +48,17 @@ impl<T> Part<T> {
     }
 }
 
-/// What `read` makes of each part of a text, in their order. A single part needs no thread.
+/// Maps `read` over the parts in parallel, and preserves their order.
 pub(crate) fn read_parts<P: Send, T: Send>(parts: Vec<P>, read: impl Fn(P) -> T + Sync) -> Vec<T> {
     if parts.len() < 2 {
         return parts.into_iter().map(read).collect();
     }
-    // A thread without work can take over each part that no other one has begun.
+    // One part per task, so that idle threads can steal any of them.
     parts.into_par_iter().with_max_len(1).map(&read).collect()
 }
 
-/// The items of a text from `offset` on, each with the place where it begins, up to the first error. `starts` are guesses where some of them begin, in
-/// order. `read` reads the items that begin between two places, of which the first is `offset` or the beginning of an item.
+/// Returns the items from `offset` with their offsets, up to the first error. `starts` are guessed item offsets,
+/// ascending. `read(start, end)` parses the items that start in that range.
 pub(crate) fn read_items<T: Send>(
     offset: usize,
     starts: Vec<usize>,
@@ -72,8 +72,8 @@ pub(crate) fn read_items<T: Send>(
             ends.push(usize::MAX);
         }
         let begins = std::iter::once(first).chain(ends.iter().copied());
-        let places: Vec<(usize, usize)> = begins.zip(ends.iter().copied()).collect();
-        let mut parts = read_parts(places, |(start, end)| read(start, end));
+        let ranges: Vec<(usize, usize)> = begins.zip(ends.iter().copied()).collect();
+        let mut parts = read_parts(ranges, |(start, end)| read(start, end));
         let is_wrong = |(part, end): (&Part<T>, &usize)| !matches!(part.next, Ok(Some(next)) if next == *end);
         if let Some(last) = parts.iter().zip(&ends).position(is_wrong) {
             parts.truncate(last + 1);
@@ -85,12 +85,12 @@ pub(crate) fn read_items<T: Send>(
     parts.flatten().flat_map(|part| part.items.into_iter().map(Ok).chain(part.next.err().map(Err)))
 }
 
-/// Places behind `offset`, about `part_bytes` from each other, where `text` goes on with `beginning`, which is not empty.
+/// Returns occurrences of the non-empty `beginning` after `offset`, about `part_bytes` apart.
 pub(crate) fn probable_starts(text: &[u8], offset: usize, part_bytes: usize, beginning: &[u8]) -> Vec<usize> {
     let finder = memmem::Finder::new(beginning);
-    let start_behind = |place: usize| {
-        let end = (place + part_bytes + beginning.len() - 1).min(text.len());
-        Some(place + finder.find(&text[place..end])?)
+    let start_after = |position: usize| {
+        let end = (position + part_bytes + beginning.len() - 1).min(text.len());
+        Some(position + finder.find(&text[position..end])?)
     };
-    (offset..text.len()).step_by(part_bytes).skip(1).filter_map(start_behind).collect()
+    (offset..text.len()).step_by(part_bytes).skip(1).filter_map(start_after).collect()
 }

@@ -1,16 +1,15 @@
-//! [`Recorder`]: events onto disk, as they happen, from many threads.
+//! [`Recorder`]: appends events to a file as they happen, from many threads.
 //!
-//! One lock gives an event its index and its time and puts its line into a buffer, so the order of indices is the order
-//! of times and of lines. A thread of the recorder writes the buffer out at least every [`FLUSH_INTERVAL_MS`]
-//! milliseconds, or when it has grown, in one `write` per buffer; what has been written survives SIGKILL of this process at
-//! any moment, except that the last line may be torn, which readers know. It does not survive a power failure: only
-//! [`Recorder::finish`] syncs.
+//! An event gets its index, its timestamp and its place in the buffer under one lock, so all three orders agree. A
+//! background thread flushes the buffer with one `write` at least every [`FLUSH_INTERVAL_MS`] milliseconds, and
+//! whenever it is large. Flushed events survive SIGKILL, although the last line may be torn; readers tolerate that.
+//! They do not survive a power failure: only [`Recorder::finish`] syncs.
 //!
-//! Memory is bounded: when the disk falls behind by [`BUFFER_LIMIT_BYTES`], `record` waits for it. Errors of the disk are
-//! never lost: the first one sticks, and every later call returns it.
+//! Memory is bounded: `record` blocks while [`BUFFER_LIMIT_BYTES`] are unwritten. The first I/O error is sticky, and
+//! every later call returns it.
 //!
-//! What this is not: asynchronous. `record` takes well under a microsecond unless the disk is behind, and may be called
-//! from an async worker. O(length of the line) an event.
+//! `record` is synchronous and O(length of the line). It takes well under a microsecond unless the disk is behind, so
+//! async tasks may call it.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -25,31 +24,30 @@ use thiserror::Error;
 use crate::validate::Validator;
 use crate::{Clock, Draft, Event, Problem, json};
 
-/// The longest that a recorded event stays in memory if the disk keeps up. Half of what is promised (100 ms), so that the
-/// write itself has time.
+/// The flush interval: half of the promised 100 ms, which leaves time for the write.
 const FLUSH_INTERVAL_MS: u64 = 50;
-/// The buffer is written out at once when it has this size.
+/// The buffer size that triggers an immediate flush.
 const BUFFER_HIGH_WATER_BYTES: usize = 256 * 1024;
-/// With this much unwritten, `record` waits.
+/// The buffer size at which `record` blocks.
 const BUFFER_LIMIT_BYTES: usize = 64 * 1024 * 1024;
 
 /// Why an event was not recorded.
 #[derive(Clone, Debug, Error)]
 pub enum RecordError {
-    /// The history file could not be made, written or synced. Sticks.
+    /// Creating, writing or syncing the file failed. This error is sticky.
     #[error("cannot {what} {}: {source}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// `create`, `write`, `sync`.
+        /// The failed action: `create`, `write` or `sync`.
         what: &'static str,
-        /// The system's reason.
+        /// The underlying error.
         source: Arc<io::Error>,
     },
-    /// The event cannot follow those recorded before: a bug of the caller. It was not recorded; others can be.
+    /// The event violates an invariant, which is a bug in the caller. The recorder remains usable.
     #[error("this event cannot be recorded: {0}")]
     Problem(#[from] Problem),
-    /// The event has no form in JSON. It was not recorded; others can be.
+    /// The event cannot be encoded as JSON. The recorder remains usable.
     #[error("this event cannot be written as JSON: {0}")]
     Encode(Arc<serde_json::Error>),
     /// [`Recorder::finish`] has been called.
@@ -57,7 +55,7 @@ pub enum RecordError {
     Finished,
 }
 
-/// Where the lines go: a file, or something else in tests.
+/// The destination of the lines: a file, or a fake in tests.
 pub trait Sink: Write + Send {
     /// Makes what was written durable.
     fn sync(&mut self) -> io::Result<()>;
@@ -69,7 +67,7 @@ impl Sink for File {
     }
 }
 
-/// Appends events to a history file. Shared between threads by reference.
+/// Appends events to a history file. Share it between threads by reference.
 pub struct Recorder {
     shared: Arc<Shared>,
     flusher: Mutex<Option<JoinHandle<()>>>,
@@ -79,11 +77,11 @@ struct Shared {
     path: PathBuf,
     clock: Box<dyn Clock>,
     state: Mutex<State>,
-    /// Tells the flusher that the buffer is large, or that it must end.
+    /// Signals the flusher that the buffer is large, or that it must stop.
     wake: Condvar,
-    /// Tells callers of `record` that there is room in the buffer.
+    /// Signals blocked callers of `record` that the buffer has room.
     room: Condvar,
-    /// Taken before `state` when both are.
+    /// Lock order: `output` before `state`.
     output: Mutex<Output>,
 }
 
@@ -99,12 +97,12 @@ struct State {
 
 struct Output {
     sink: Box<dyn Sink>,
-    /// The buffer being written; changes places with that of the state, so that neither is ever allocated again.
+    /// The buffer being written. It is swapped with the state's buffer, so that neither is reallocated.
     writing: Vec<u8>,
 }
 
 impl Recorder {
-    /// A recorder to a new file at `path`; a file that is there already is left alone, and an error.
+    /// Creates a recorder for a new file. Fails if `path` exists.
     pub fn create(path: impl AsRef<Path>, clock: impl Clock + 'static) -> Result<Recorder, RecordError> {
         let path = path.as_ref();
         let file = OpenOptions::new().append(true).create_new(true).open(path);
@@ -112,7 +110,7 @@ impl Recorder {
         Recorder::with_sink(path, Box::new(file), clock)
     }
 
-    /// A recorder to `sink`, which errors call `path`.
+    /// Creates a recorder that writes to `sink`. `path` is used in errors.
     pub fn with_sink(
         path: impl AsRef<Path>,
         sink: Box<dyn Sink>,
@@ -130,13 +128,13 @@ impl Recorder {
         let flusher = std::thread::Builder::new()
             .name("history-flusher".to_owned())
             .spawn(move || of_thread.flush_until_finished())
-            .map_err(|error| io_error(path.as_ref(), "start the thread that writes", error))?;
+            .map_err(|error| io_error(path.as_ref(), "start the writer thread for", error))?;
         Ok(Recorder { shared, flusher: Mutex::new(Some(flusher)) })
     }
 
-    /// Gives the event its index and time and records it. Returns it as it is in the history.
+    /// Assigns the next index and the current time to an event, records it, and returns it.
     ///
-    /// Call it before anything of an invocation has been sent, and after the whole answer of a completion has arrived.
+    /// Record an invocation before sending any of the request, and a completion after receiving the whole response.
     pub fn record(&self, draft: Draft) -> Result<Event, RecordError> {
         let mut state = lock(&self.shared.state);
         while state.buffer.len() >= BUFFER_LIMIT_BYTES && state.failure.is_none() {
@@ -153,8 +151,8 @@ impl Recorder {
         Ok(event)
     }
 
-    /// Ends the recording: everything is written and synced when this returns. Later calls of `record` are refused, later
-    /// calls of this return the same. Dropping a recorder writes, too, but cannot say if that failed.
+    /// Flushes and syncs the file. Afterwards `record` fails, and `finish` returns the same result. Dropping the
+    /// recorder also flushes, but cannot report errors.
     pub fn finish(&self) -> Result<(), RecordError> {
         self.stop();
         self.shared.flush();
@@ -166,7 +164,7 @@ impl Recorder {
         lock(&self.shared.state).finished = true;
         self.shared.wake.notify_one();
         if let Some(flusher) = lock(&self.flusher).take() {
-            // The flusher cannot panic; if it did, the flush of the caller finds out what it left undone.
+            // If the flusher panicked, the caller's flush writes whatever it left.
             let _ = flusher.join();
         }
     }
@@ -193,7 +191,7 @@ impl State {
         }
     }
 
-    /// Takes the event in, or leaves everything as it was.
+    /// Validates and buffers the event. On an error, the state is unchanged.
     fn append(&mut self, event: &Event) -> Result<(), RecordError> {
         let length_before = self.buffer.len();
         json::write_line(&mut self.buffer, event).map_err(|error| RecordError::Encode(Arc::new(error)))?;
@@ -207,7 +205,7 @@ impl State {
 }
 
 impl Shared {
-    /// The flusher's life.
+    /// The flusher's main loop.
     fn flush_until_finished(&self) {
         loop {
             let idle = |state: &mut State| !state.finished && state.buffer.len() < BUFFER_HIGH_WATER_BYTES;
@@ -221,8 +219,7 @@ impl Shared {
         }
     }
 
-    /// Writes the buffer out. An error sticks; after one nothing is written any more, because a torn line may be the last
-    /// thing in the file.
+    /// Writes the buffer. Nothing is written after an error, because a torn line must stay the last one.
     fn flush(&self) {
         let mut output = lock(&self.output);
         let Output { sink, writing } = &mut *output;
@@ -237,7 +234,7 @@ impl Shared {
         if !writing.is_empty() {
             let written = sink.write_all(writing).and_then(|()| sink.flush());
             writing.clear();
-            self.stick("write", written);
+            self.set_failure("write", written);
         }
     }
 
@@ -245,11 +242,11 @@ impl Shared {
         let mut output = lock(&self.output);
         if lock(&self.state).failure.is_none() {
             let synced = output.sink.sync();
-            self.stick("sync", synced);
+            self.set_failure("sync", synced);
         }
     }
 
-    fn stick(&self, what: &'static str, result: io::Result<()>) {
+    fn set_failure(&self, what: &'static str, result: io::Result<()>) {
         if let Err(error) = result {
             lock(&self.state).failure.get_or_insert(io_error(&self.path, what, error));
             self.room.notify_all();
@@ -261,7 +258,7 @@ fn io_error(path: &Path, what: &'static str, error: io::Error) -> RecordError {
     RecordError::Io { path: path.to_owned(), what, source: Arc::new(error) }
 }
 
-/// Locks. A panic of another thread inside the lock leaves nothing half done that matters: the state is changed last.
+/// Locks `mutex`, and ignores poisoning: the state is updated last, so a panic cannot leave it inconsistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

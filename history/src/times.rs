@@ -1,26 +1,26 @@
-//! Times as other programs write them: integers and fractions of some unit, and dates.
+//! Parses timestamps from other programs: integers, fractions and dates.
 //!
-//! Only the order of times decides anything, so the unit need not be known for sure: one is found for a whole file, and any is right.
+//! Only their order affects linearizability, so the unit can be guessed, once per file.
 
 use crate::Value;
 use crate::event::MISSING;
 
-/// A time as a file has it.
+/// A timestamp in the file's unit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Time {
     /// An integer.
     Whole(u64),
-    /// A number with a fraction, from 0.
+    /// A non-negative fractional number.
     Fraction(f64),
 }
 
-/// What a time is, for messages.
+/// The description of a timestamp in error messages.
 pub(crate) const EXPECTED: &str =
     "a time: an integer of nanoseconds, a fraction of seconds, or a date such as \"2026-01-05T10:00:00.5Z\"";
 
 impl Time {
-    /// The time that `value` is. Inside, nothing for nil and for negative numbers, which programs write for "not known"; nothing at all
-    /// for what is not a time.
+    /// Parses a timestamp. Returns `Some(None)` for nil and negative numbers, which mean "unknown", and `None` if
+    /// `value` is not a timestamp.
     pub(crate) fn of(value: &Value) -> Option<Option<Time>> {
         match value {
             Value::Nil => Some(None),
@@ -36,7 +36,7 @@ impl Time {
         }
     }
 
-    /// The same, if the file says that so many nanoseconds are one of its unit.
+    /// Converts to nanoseconds, given the file's unit.
     pub(crate) fn in_ns(self, unit_ns: u64) -> u64 {
         Scale { unit_ns }.ns(self)
     }
@@ -49,7 +49,7 @@ impl Time {
     }
 }
 
-/// The time that has its seconds and nanoseconds in two fields, as Rust's `Duration` and `SystemTime`.
+/// Parses a map of seconds and nanoseconds, as serde writes Rust's `Duration` and `SystemTime`.
 fn of_parts(value: &Value) -> Option<Time> {
     let part = |names: [&str; 2]| {
         let part = names.into_iter().find_map(|name| value.get(name))?;
@@ -68,18 +68,18 @@ fn of_text(text: &str) -> Option<Time> {
         return (number.is_finite() && number >= 0.0).then_some(Time::Fraction(number));
     }
     let date = text.parse::<jiff::Timestamp>().ok().or_else(|| {
-        // Without a time zone: the same one everywhere.
+        // Dates without a time zone are taken as UTC.
         jiff::tz::TimeZone::UTC.to_timestamp(text.parse().ok()?).ok()
     });
     let ns = match date {
         Some(date) => date.as_nanosecond(),
-        // `3.2ms`, and the time since midnight: `10:00:00.5`.
+        // A duration such as `3.2ms`, or a time of day such as `10:00:00.5`.
         None => text.parse::<jiff::SignedDuration>().ok()?.as_nanos(),
     };
     u64::try_from(ns).ok().map(Time::Whole)
 }
 
-/// Whether a time says its unit itself: a date, seconds with nanoseconds, or a text such as `3.2ms`.
+/// Returns whether a timestamp carries its unit: a date, seconds with nanoseconds, or a string such as `3.2ms`.
 pub(crate) fn has_unit(value: &Value) -> bool {
     matches!(value, Value::Tagged(_) | Value::Map(_))
         || value.as_text().is_some_and(|text| text.parse::<f64>().is_err())
@@ -108,18 +108,18 @@ pub(crate) fn check_comparable(times: impl Iterator<Item = Time> + Clone) -> Res
     Ok(())
 }
 
-/// How many nanoseconds one of a file's unit is.
+/// A file's unit of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Scale {
     unit_ns: u64,
 }
 
-/// Units, by how many nanoseconds one is.
+/// The candidate units, in nanoseconds.
 const UNITS_NS: [u64; 3] = [1_000_000_000, 1_000_000, 1_000];
 
 impl Scale {
-    /// The unit of a file with these times. Fractions are seconds, unless they would be too great for 64 bits. Integers are nanoseconds,
-    /// unless they are dates of our days in another unit.
+    /// Guesses the unit. Fractions are seconds unless that would overflow. Integers are nanoseconds unless they are
+    /// recent Unix times in another unit.
     pub(crate) fn of(times: impl Iterator<Item = Time>) -> Scale {
         let (mut has_fraction, mut least, mut greatest) = (false, f64::INFINITY, 0.0_f64);
         for time in times {
@@ -139,11 +139,11 @@ impl Scale {
         Scale { unit_ns: UNITS_NS.into_iter().find(fits).unwrap_or(1) }
     }
 
-    /// `time` in nanoseconds. A greater time never becomes a lesser one.
+    /// Converts `time` to nanoseconds. The conversion is monotonic.
     pub(crate) fn ns(self, time: Time) -> u64 {
         let ns = match time {
             Time::Whole(number) => number.saturating_mul(self.unit_ns),
-            // The whole part by itself, for the digits that a float of nanoseconds has no room for.
+            // Scale the integer part separately, because an `f64` of nanoseconds would lose digits.
             Time::Fraction(number) => {
                 let fraction_ns = (number.fract() * self.unit_ns as f64).round() as u64;
                 (number.trunc() as u64).saturating_mul(self.unit_ns).saturating_add(fraction_ns)

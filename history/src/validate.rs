@@ -1,6 +1,6 @@
-//! The invariants of a history, checked event by event: when a file is read, and again when an event is recorded.
+//! Checks the invariants of a history event by event, for the readers and the recorder.
 //!
-//! O(1) time an event; memory proportional to the open operations.
+//! O(1) time per event, and memory proportional to the pending operations.
 
 use std::collections::hash_map::Entry;
 
@@ -9,10 +9,10 @@ use thiserror::Error;
 
 use crate::{Event, EventKind, Process, Text};
 
-/// An event that cannot follow the events before it.
+/// An event that violates an invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Problem {
-    /// A completion of a process that has nothing to complete.
+    /// A completion without a pending invocation.
     #[error(
         "process {process} completes `{f}` with `{kind}`, but has no open operation; expected its `invoke` before"
     )]
@@ -24,7 +24,7 @@ pub enum Problem {
         /// `ok`, `fail` or `info`.
         kind: EventKind,
     },
-    /// A completion whose function is not that of the open operation.
+    /// A completion whose function differs from that of the pending invocation.
     #[error(
         "process {process} completes `{f}`, but its open operation is the `{open_f}` of event {open_index}; expected a \
          completion of that"
@@ -34,12 +34,12 @@ pub enum Problem {
         process: Process,
         /// The function of the completion.
         f: Text,
-        /// The function of the open operation.
+        /// The function of the pending operation.
         open_f: Text,
         /// The index of its invocation.
         open_index: u64,
     },
-    /// A process invokes an operation while another of its operations is open.
+    /// An invocation by a process that already has a pending operation.
     #[error(
         "process {process} invokes `{f}` while its `{open_f}` of event {open_index} is still open; expected the completion \
          of that first"
@@ -49,12 +49,12 @@ pub enum Problem {
         process: Process,
         /// The function of the second operation.
         f: Text,
-        /// The function of the first.
+        /// The function of the pending operation.
         open_f: Text,
-        /// The index of the first invocation.
+        /// The index of its invocation.
         open_index: u64,
     },
-    /// An event earlier than the one before it.
+    /// A timestamp that is earlier than the previous one.
     #[error("time goes backwards, from {previous_ns} ns to {time_ns} ns; expected events in order of time")]
     TimeBackwards {
         /// The time of the event.
@@ -62,7 +62,7 @@ pub enum Problem {
         /// The time of the event before it.
         previous_ns: u64,
     },
-    /// An index that is not greater than the one before it.
+    /// An index that is not greater than the previous one.
     #[error(
         "index {index} follows index {previous}; expected every event to have a greater index than the one before"
     )]
@@ -74,16 +74,16 @@ pub enum Problem {
     },
 }
 
-/// What must be remembered of the events so far to check the next one.
+/// The state for validating the next event.
 #[derive(Debug, Default)]
 pub(crate) struct Validator {
     last: Option<(u64, u64)>,
-    /// By process, the function and the index of the invocation.
+    /// The function and the invocation index of each process's pending operation.
     open: FxHashMap<Process, (Text, u64)>,
 }
 
 impl Validator {
-    /// Takes `event` in, or says what is wrong with it and stays as it was.
+    /// Validates `event`. On an error, the state is unchanged.
     pub(crate) fn accept(&mut self, event: &Event) -> Result<(), Problem> {
         if let Some((index, time_ns)) = self.last {
             if event.index <= index {

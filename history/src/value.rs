@@ -1,4 +1,4 @@
-//! [`Value`]: the data of keys, arguments, results and errors; the union of what JSON and EDN can say.
+//! [`Value`]: keys, arguments, results and errors. It covers both JSON and EDN.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -9,30 +9,29 @@ use smallvec::SmallVec;
 
 use crate::{Items, Text};
 
-/// How deep a value read from a file may be nested: beyond what any history has, and far below what would exhaust a stack.
-/// A scalar is 0 deep, a collection or tagged literal one deeper than the deepest value in it.
+/// The maximum nesting depth of a value in a file, which protects the stack. A scalar has depth 0; a collection or
+/// tagged literal is one deeper than its deepest element.
 pub const MAX_DEPTH: usize = 128;
 
-/// A datum. Covers EDN (and with it JSON), so that a history of Jepsen's can be read, checked and written again without
-/// loss.
+/// An EDN or JSON value. Jepsen's histories round-trip through it without loss.
 ///
-/// Values compare by meaning, in a total order. Numbers compare numerically and exactly, so `1` equals `1.0`; NaN equals itself and is the
-/// greatest. A list equals the vector of its elements. The order of a map's entries or a set's elements does not matter. Otherwise
-/// different kinds compare in the order of the variants.
+/// Values have a total order by meaning. Numbers compare numerically and exactly, so `1` equals `1.0`; NaN equals
+/// itself and is the greatest. A list equals the vector of its elements. The order of a map's entries or a set's
+/// elements does not matter. Other kinds compare in the order of the variants.
 ///
-/// Two words, and cheap to clone: what does not fit is shared and never changes. Histories have millions of them.
+/// A value takes two words. Its contents are immutable and reference-counted, so cloning is O(1).
 #[derive(Clone, Debug, Default)]
 pub enum Value {
-    /// EDN `nil`, JSON `null`: in a completion, "nothing there"; in an invocation of a read, "not known yet".
+    /// EDN `nil` or JSON `null`: an absent value, or the argument of a read.
     #[default]
     Nil,
     /// `true` or `false`.
     Bool(bool),
-    /// An integer that fits 64 bits.
+    /// A 64-bit integer.
     Int(i64),
-    /// An integer that does not fit 64 bits, in decimal digits without leading zeros (EDN `123…N`).
+    /// A larger integer, as decimal digits without leading zeros (EDN `123…N`).
     BigInt(Text),
-    /// A floating-point number; NaN and the infinities included (EDN `##NaN`, `##Inf`).
+    /// A floating-point number, including NaN and the infinities (EDN `##NaN`, `##Inf`).
     Float(f64),
     /// A string.
     String(Text),
@@ -50,17 +49,17 @@ pub enum Value {
     Map(Items<(Value, Value)>),
     /// An EDN set, in the order written.
     Set(Items<Value>),
-    /// An EDN tagged literal, `#inst "2026-11-21"`: the tag without its `#`, and the datum.
+    /// An EDN tagged literal such as `#inst "2026-11-21"`: the tag without its `#`, and the value.
     Tagged(Arc<(Text, Value)>),
 }
 
 impl Value {
-    /// A string value.
+    /// Creates a string.
     pub fn string(text: impl Into<Text>) -> Value {
         Value::String(text.into())
     }
 
-    /// A keyword value; `name` without the colon. The names of micro-operations share their memory: large histories have millions of them.
+    /// Creates a keyword from its name without the colon. The names of micro-operations are interned.
     pub fn keyword(name: impl AsRef<str> + Into<Text>) -> Value {
         Value::Keyword(match name.as_ref() {
             "r" => literal!("r"),
@@ -70,39 +69,38 @@ impl Value {
         })
     }
 
-    /// A list of these elements.
+    /// Creates a list.
     pub fn list(elements: impl Into<Items<Value>>) -> Value {
         Value::List(elements.into())
     }
 
-    /// A vector of these elements.
+    /// Creates a vector.
     pub fn vector(elements: impl Into<Items<Value>>) -> Value {
         Value::Vector(elements.into())
     }
 
-    /// A set of these elements, in this order.
+    /// Creates a set, and keeps the order of the elements.
     pub fn set(elements: impl Into<Items<Value>>) -> Value {
         Value::Set(elements.into())
     }
 
-    /// A map of these entries, in this order.
+    /// Creates a map, and keeps the order of the entries.
     pub fn map(entries: impl Into<Items<(Value, Value)>>) -> Value {
         Value::Map(entries.into())
     }
 
-    /// A map whose keys are these names.
+    /// Creates a map from named fields.
     pub fn fields<'a>(fields: impl IntoIterator<Item = (&'a str, Value)>) -> Value {
         Value::Map(fields.into_iter().map(|(name, value)| (Value::from(name), value)).collect())
     }
 
-    /// `value` with `tag`, which is without its `#`.
+    /// Creates a tagged literal. `tag` excludes the `#`.
     pub fn tagged(tag: impl Into<Text>, value: Value) -> Value {
         Value::Tagged(Arc::new((tag.into(), value)))
     }
 
-    /// The integer that `digits` (decimal, perhaps signed) say, whatever its size; nothing if they say none.
-    ///
-    /// This keeps the invariant of [`Value::BigInt`]: what fits 64 bits is a [`Value::Int`].
+    /// Parses a decimal integer of any size, with an optional sign. The result is a [`Value::Int`] if it fits in 64
+    /// bits.
     #[must_use]
     pub fn integer(digits: &str) -> Option<Value> {
         let (sign, magnitude) = match digits.strip_prefix(['+', '-']) {
@@ -118,7 +116,7 @@ impl Value {
         Some(Value::BigInt(format!("{sign}{}", magnitude.trim_start_matches('0')).into()))
     }
 
-    /// Whether this is [`Value::Nil`].
+    /// Returns whether this is [`Value::Nil`].
     #[must_use]
     pub fn is_nil(&self) -> bool {
         matches!(self, Value::Nil)
@@ -136,7 +134,7 @@ impl Value {
         }
     }
 
-    /// The text of a string, keyword or symbol.
+    /// Returns the text of a string, keyword or symbol.
     #[must_use]
     #[inline]
     pub fn as_text(&self) -> Option<&str> {
@@ -146,7 +144,7 @@ impl Value {
         }
     }
 
-    /// The elements of a vector or list.
+    /// Returns the elements of a vector or list.
     #[must_use]
     #[inline]
     pub fn as_sequence(&self) -> Option<&[Value]> {
@@ -156,14 +154,14 @@ impl Value {
         }
     }
 
-    /// The value under the string or keyword `name`, if this is a map that has it.
+    /// Looks up the string or keyword `name` in a map.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
         let Value::Map(entries) = self else { return None };
         entries.iter().find(|(key, _)| key.as_text() == Some(name)).map(|(_, value)| value)
     }
 
-    /// How deep this is nested; see [`MAX_DEPTH`].
+    /// Returns the nesting depth; see [`MAX_DEPTH`].
     pub(crate) fn depth(&self) -> usize {
         let deepest = |elements: &[Value]| 1 + elements.iter().map(Value::depth).max().unwrap_or(0);
         match self {
@@ -176,7 +174,7 @@ impl Value {
         }
     }
 
-    /// The position of the variant in the order between kinds.
+    /// Returns the rank of the variant in the order between kinds.
     fn rank(&self) -> u8 {
         match self {
             Value::Nil => 0,
@@ -260,7 +258,7 @@ impl PartialEq for Value {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
-            // Most values are integers, and need no call.
+            // Fast path: most values are integers.
             (Value::Int(a), Value::Int(b)) => a == b,
             _ => self.cmp(other) == Ordering::Equal,
         }
@@ -323,7 +321,7 @@ impl From<Vec<Value>> for Value {
     }
 }
 
-/// EDN, on one line: what people of the field read in a report.
+/// Formats the value as single-line EDN.
 impl fmt::Display for Value {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         crate::edn::write_value(formatter, self)

@@ -1,5 +1,4 @@
-//! Writing whole histories. What is written here is read again as the same events; what a format cannot say is in the
-//! documentation of its module, and is said by [`write_history`].
+//! Writes whole histories. The output round-trips, apart from the losses that [`write_history`] reports.
 
 use std::io::{self, Write};
 
@@ -8,30 +7,29 @@ use thiserror::Error;
 use crate::formats::porcupine;
 use crate::{Event, Format, History, edn, json};
 
-/// Buffers are handed to the writer when they have grown to this.
+/// The buffer size that triggers a write.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Why a history could not be written.
 #[derive(Debug, Error)]
 pub enum WriteError {
-    /// The format is one of those that are only read.
-    #[error("{0} is only read, not written; written are {names}", names = Format::names(Format::WRITABLE))]
-    OnlyRead(Format),
-    /// Something in the history has no form in the format, and would be wrong if it were left out.
-    #[error("{format} cannot say this history: {message}")]
-    CannotSay {
+    /// The format is read-only.
+    #[error("{0} is a read-only format. Use one of {names}", names = Format::names(Format::WRITABLE))]
+    ReadOnly(Format),
+    /// The format cannot represent part of the history, and omitting it would change the verdict.
+    #[error("{format} cannot represent this history: {message}")]
+    Unrepresentable {
         /// The format.
         format: Format,
-        /// What, and where.
+        /// The offending event and value.
         message: String,
     },
-    /// The operating system does not take it.
+    /// Writing failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Writes `history` in one of the formats of [`Format::WRITABLE`]; gives what other readers of the file should know, and what
-/// was left out because the format has no form for it: a line each, none as a rule.
+/// Writes `history` in one of [`Format::WRITABLE`]. Returns one-line notes about anything that was changed or omitted.
 pub fn write_history(
     out: &mut dyn Write,
     history: &History,
@@ -44,7 +42,8 @@ pub fn write_history(
             write_edn(out, history.events())?;
             let keyed = history.events().iter().filter(|event| event.key.is_some()).count();
             if keyed > 0 {
-                notes.push(format!("{keyed} events have a key, which EDN has in the value: [key value]"));
+                notes
+                    .push(format!("{keyed} events have a key, which EDN stores in the value as [key value]"));
             }
             if history.events().iter().any(|event| edn::with_keywords(event).is_some()) {
                 notes.push("the names of micro-operations became keywords, as Elle needs them".to_owned());
@@ -54,16 +53,16 @@ pub fn write_history(
             let left_out = porcupine::write(out, history)?;
             if left_out > 0 {
                 notes.push(format!(
-                    "{left_out} events of the nemesis and of other named processes are no operations, and were left out"
+                    "{left_out} nemesis and observer events were omitted, because they are not operations"
                 ));
             }
         }
-        _ => return Err(WriteError::OnlyRead(format)),
+        _ => return Err(WriteError::ReadOnly(format)),
     }
     Ok(notes)
 }
 
-/// Writes events as JSON Lines, our own format.
+/// Writes events as JSON Lines, Labrys's own format.
 pub fn write_json_lines<'a>(
     out: &mut dyn Write,
     events: impl IntoIterator<Item = &'a Event>,
@@ -80,10 +79,9 @@ pub fn write_json_lines<'a>(
     out.flush()
 }
 
-/// Writes events as EDN in Jepsen's form, one operation map a line.
+/// Writes events as Jepsen operation maps in EDN, one per line.
 ///
-/// An independent key becomes a tuple, `:value [key value]`, as `jepsen.independent` has it, and the field
-/// `:labrys/independent true` tells our reader that it is one.
+/// An independent key becomes `:value [key value]`, as in `jepsen.independent`, marked with `:labrys/independent true`.
 pub fn write_edn<'a>(out: &mut dyn Write, events: impl IntoIterator<Item = &'a Event>) -> io::Result<()> {
     let mut buffer = String::with_capacity(2 * CHUNK_BYTES);
     for event in events {

@@ -61,7 +61,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let (source, name) = (arguments.source.display(), arguments.target.display());
     let notes = match target.write(&report.history, format) {
         Ok(notes) => notes,
-        // The reader of the output has ended, e.g. `| head`.
+        // The pipe was closed, e.g. by `| head`.
         Err(WriteError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(0),
         Err(error @ WriteError::Io(_)) => {
             return Err(Failure::environment(anyhow!(error).context(format!("writing {name}"))));
@@ -86,7 +86,7 @@ fn format_of_target(arguments: &Arguments) -> anyhow::Result<Format> {
         anyhow!("{target}: the format is missing. Add --to FORMAT: {names}")
     })?;
     if !Format::WRITABLE.contains(&format) {
-        return Err(WriteError::OnlyRead(format).into());
+        return Err(WriteError::ReadOnly(format).into());
     }
     Ok(format)
 }
@@ -107,12 +107,12 @@ fn read(arguments: &Arguments) -> anyhow::Result<ReadReport> {
     Ok(ReadReport { history: report.history.with_embedded_source(), ..report })
 }
 
-/// Where the history goes.
+/// The destination of the history.
 enum Target<'a> {
     StandardOutput,
     /// A device or a pipe.
     Special(&'a Path),
-    /// A file, which is written completely or not at all.
+    /// A file, which is replaced atomically.
     File {
         path: &'a Path,
         overwrite: bool,

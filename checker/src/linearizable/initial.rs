@@ -44,7 +44,7 @@ impl From<Option<Value>> for Initial {
 }
 
 impl Initial {
-    /// What was under an independent key; nil if nobody says it.
+    /// Returns the initial value of an independent key; nil if it is not given.
     pub(crate) fn of(&self, key: Option<&Value>) -> Value {
         match self {
             Initial::Value(value) => value.clone(),
@@ -53,7 +53,7 @@ impl Initial {
         }
     }
 
-    /// The same for an independent key alone.
+    /// Restricts the initial state to one independent key.
     pub(crate) fn under(&self, key: Option<&Value>) -> Initial {
         match self {
             Initial::ByKey(_) => Initial::Value(self.of(key)),
@@ -70,15 +70,15 @@ impl Initial {
     }
 }
 
-/// The name of what was taken to be there in the statistics of a partition.
+/// The name of the partition statistic that holds the inferred initial value.
 pub const INITIAL: &str = "initial";
 
-/// What a key held if it is only known what it did not hold.
+/// The placeholder for an initial value that is only known to differ from nil.
 pub const NEVER_OBSERVED: &str = "never-observed";
 
 /// The `linearizable` checker for any [`Initial`].
 pub(crate) struct FromInitial {
-    /// The name of the model in the table.
+    /// The model's name.
     pub model: String,
     pub initial: Initial,
 }
@@ -270,7 +270,7 @@ impl Checker for FromInitial {
     }
 }
 
-/// The key, or nil, and the value of a write or an append that failed.
+/// Returns the key (or nil) and the value of a failed write or append.
 pub(crate) fn failed_write<'h>(operation: &Operation<'h>) -> Option<(&'h Value, &'h Value)> {
     let is_failed = matches!(operation.completion(), Completion::Fail { .. });
     if !is_failed || !matches!(operation.f(), "write" | "w" | "put" | "append") {
@@ -290,7 +290,8 @@ fn ends_with(value: &Value, appended: &Value) -> bool {
     }
 }
 
-/// Whether a write of `value` failed, or an append of its end, that had begun before the first read of it ended.
+/// Returns whether a failed write or append, invoked before the first read of `value` completed, could be the source of
+/// `value`.
 fn is_of_failed_write(operations: &[Operation<'_>], value: &Value) -> bool {
     let shows = |operation: &&Operation<'_>| match operation.completion() {
         Completion::Ok { value: seen, .. } => {
@@ -325,8 +326,8 @@ fn initial_map(operations: &[Operation<'_>]) -> Value {
                 .for_each(|step| write(step.key, step.value));
             continue;
         };
-        for MapStep { key, does } in steps {
-            match does {
+        for MapStep { key, action } in steps {
+            match action {
                 RegisterCall::Read(value) | RegisterCall::Cas { expected: value, .. } if is_known => {
                     reads.push((key, operation.completed_at(), value))
                 }
@@ -353,7 +354,7 @@ fn register_candidates(operations: &Operations<'_>) -> (Value, Vec<Value>) {
     let intervals = operations.by_role();
     let (mut written, mut appended) = (FxHashSet::<&Value>::default(), FxHashSet::<&Value>::default());
     let mut observations: Vec<(u64, u64, Role<'_>)> = Vec::new();
-    // Nothing that began after the first change had completed saw what was there at first.
+    // Only operations invoked before the first update completed can observe the initial value.
     let (mut first_change, mut first_completed, mut first_append) = (u64::MAX, u64::MAX, None);
     for interval in &intervals {
         let Some(role) = interval.call else { return (Value::Nil, Vec::new()) };
@@ -378,7 +379,7 @@ fn register_candidates(operations: &Operations<'_>) -> (Value, Vec<Value>) {
     }
     sort_by_numbers(&mut observations, |&(at, ..)| (at, 0));
     let mut possible: Vec<Value> = Vec::new();
-    // Where nothing is overwritten, what was there at first stands before all others.
+    // Without overwrites, the initial contents are a prefix of every read.
     if let (true, Some(&(.., Role::Read(value)))) = (written.is_empty(), observations.first()) {
         possible.extend(before_appended(value, &appended));
     }
@@ -390,7 +391,7 @@ fn register_candidates(operations: &Operations<'_>) -> (Value, Vec<Value>) {
             }
             _ => continue,
         };
-        // What was appended to is a value that no operation writes. An empty text is what programs in Go find under a key without a value.
+        // The result of an append is also a value that nothing wrote. Go programs read an absent key as "".
         let is_untouched = first_append.is_none_or(|append| append > at) || found.as_text() == Some("");
         if is_untouched && at < u64::MAX && !written.contains(found) {
             return (found.clone(), Vec::new());
@@ -412,7 +413,7 @@ fn contains(whole: &Value, appended: &Value) -> bool {
     }
 }
 
-/// What stands in a list before the first element that was appended.
+/// Returns the prefix of a list or string before its first appended element, unless it is empty.
 fn before_appended(value: &Value, appended: &FxHashSet<&Value>) -> Option<Value> {
     if let Some(text) = value.as_text() {
         let first = appended.iter().filter_map(|part| text.find(part.as_text()?)).min()?;

@@ -2,17 +2,18 @@
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `transfer {:from a, :to b, :amount n}` | `ok` | `a` has `n` less from then on, and `b` has `n` more |
-//! | `transfer` | `fail` | nothing: it did not happen |
-//! | `transfer` | `info` | the same as `ok` at some later time, or nothing |
-//! | `read` | `ok {a balance, b balance, …}` | these were the balances of these accounts at one moment |
+//! | `transfer {:from a, :to b, :amount n}` | `ok` | moves `n` from `a` to `b` |
+//! | `transfer` | `fail` | no effect |
+//! | `transfer` | `info` | may take effect at any later time |
+//! | `read` | `ok {a balance, b balance, …}` | an atomic snapshot of these accounts |
 //! | `read` | `ok [balance …]` | the same, for the accounts 0, 1, … |
-//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
+//! | `read` | `fail`, `info` | ignored |
 //!
-//! An account is known by the text of its name: `0`, `"0"` and `:0` are one account. The initial value is a map of balances, where a missing one is
-//! 0. Without it, any balances are possible until a read shows them: a state then has how much more each account holds than at the beginning.
+//! Accounts are compared as text: `0`, `"0"` and `:0` are the same account. The initial value is a map of balances, in
+//! which missing accounts have 0. Without it, the state tracks each account's net change until a read reveals its
+//! balance.
 //!
-//! The specification `bank` asks for less: only that the sum of all balances stays the same.
+//! The `bank` checker is weaker: it requires only a constant total.
 
 use std::collections::BTreeMap;
 
@@ -21,32 +22,30 @@ use labrys_history::{Completion, Operation, Text, Value};
 use super::{ModelChoiceError, shape};
 use crate::model::{Meaning, Model, ModelError};
 
-/// The search can apply a transfer whose outcome is unknown between any two reads. So it decides no history with many more of them.
-const MOST_UNKNOWN: usize = 10;
+/// The search can place an indeterminate transfer between any two reads, so it cannot decide histories with many more
+/// than this.
+const MAX_INDETERMINATE: usize = 10;
 
-/// Whether the search would not end because of transfers with an unknown outcome.
+/// Returns whether the history has too many indeterminate transfers for the search.
 pub(super) fn has_many_unknown(operations: &[Operation]) -> bool {
     let is_unknown = |operation: &&Operation| {
         operation.f() == "transfer" && matches!(operation.completion(), Completion::Info { .. })
     };
-    operations.iter().filter(is_unknown).count() > MOST_UNKNOWN
+    operations.iter().filter(is_unknown).count() > MAX_INDETERMINATE
 }
 
 /// A call on accounts, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AccountsCall {
-    /// One has less by the amount from then on, and the other more.
     Transfer { from: Text, to: Text, amount: i64 },
-    /// These accounts had these balances.
     Read(Vec<(Text, i64)>),
 }
 
-/// What an account holds. The sums of numbers of 64 bits have room in 128.
+/// The balance of an account. Sums of 64-bit amounts cannot overflow 128 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Balance {
-    /// This.
     Known(i128),
-    /// So much more than at the beginning.
+    /// The net change since the unknown initial balance.
     Changed(i128),
 }
 
@@ -59,21 +58,22 @@ impl Balance {
     }
 }
 
-/// What all accounts hold, but for those with [`Accounts::usual`].
+/// The balances that differ from [`Accounts::default_balance`].
 type Balances = BTreeMap<Text, Balance>;
 
 /// The model `accounts`.
 #[derive(Clone, Debug)]
 pub struct Accounts {
-    /// None, if they are not known.
+    /// `None` if the initial balances are unknown.
     initial: Option<Vec<(Text, i64)>>,
 }
 
 impl Accounts {
-    /// The name in the table of models.
+    /// The model's name.
     pub const NAME: &'static str = "accounts";
 
-    /// Accounts with the balances of the command line. What says only their sum, or whether they may be negative, is for the specification `bank`.
+    /// Parses `--initial`. A total, or the option `negative-balances`, applies only to the `bank` checker and leaves
+    /// the balances unknown.
     pub fn with_initial(initial: &Value) -> Result<Accounts, ModelChoiceError> {
         let is_option = |name: &str| initial.get(name).is_some();
         if matches!(initial, Value::Nil | Value::Int(_))
@@ -88,17 +88,17 @@ impl Accounts {
         }
     }
 
-    /// The balance of an account that a state does not have.
-    fn usual(&self) -> Balance {
+    /// Returns the balance of accounts that are absent from the state.
+    fn default_balance(&self) -> Balance {
         if self.initial.is_some() { Balance::Known(0) } else { Balance::Changed(0) }
     }
 
     fn balance(&self, state: &Balances, account: &Text) -> Balance {
-        state.get(account).copied().unwrap_or_else(|| self.usual())
+        state.get(account).copied().unwrap_or_else(|| self.default_balance())
     }
 
     fn set(&self, state: &mut Balances, account: &Text, balance: Balance) {
-        if balance == self.usual() {
+        if balance == self.default_balance() {
             state.remove(account);
         } else {
             state.insert(account.clone(), balance);
@@ -148,8 +148,8 @@ fn transfer(argument: &Value) -> Option<AccountsCall> {
     Some(AccountsCall::Transfer { from, to, amount: argument.get("amount")?.as_int()? })
 }
 
-/// `{a 95, b 5}`.
-fn in_words(balances: impl Iterator<Item = String>) -> String {
+/// Formats balances as `{a 95, b 5}`.
+fn format_balances(balances: impl Iterator<Item = String>) -> String {
     format!("{{{}}}", balances.collect::<Vec<_>>().join(", "))
 }
 
@@ -219,13 +219,13 @@ impl Model for Accounts {
         wrong.unwrap_or_default()
     }
 
-    /// A read of unknown balances makes them known.
+    /// A read is impure if the initial balances are unknown, because it fixes them.
     fn is_pure(&self, call: &AccountsCall) -> bool {
         self.initial.is_some() && matches!(call, AccountsCall::Read(_))
     }
 
     fn heap_bytes(&self, state: &Balances) -> usize {
-        // The nodes of the tree are half full or more.
+        // B-tree nodes are at least half full.
         2 * state.len() * size_of::<(Text, Balance)>()
     }
 
@@ -234,7 +234,7 @@ impl Model for Accounts {
             AccountsCall::Transfer { from, to, amount } => format!("transfer {amount} from {from} to {to}"),
             AccountsCall::Read(balances) => {
                 let read = balances.iter().map(|(account, balance)| format!("{account} {balance}"));
-                format!("read → {}", in_words(read))
+                format!("read → {}", format_balances(read))
             }
         }
     }
@@ -244,7 +244,7 @@ impl Model for Accounts {
             Balance::Known(balance) => format!("{account} {balance}"),
             Balance::Changed(change) => format!("{account} {change:+}"),
         };
-        format!("accounts = {}", in_words(state.iter().map(balance)))
+        format!("accounts = {}", format_balances(state.iter().map(balance)))
     }
 }
 
@@ -259,7 +259,7 @@ mod tests {
     use crate::linearizable::{Completed, Decision, Interval, decide};
     use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 
-    /// What two accounts hold.
+    /// Two accounts.
     struct Two;
 
     const NAMES: [&str; 2] = ["a", "b"];
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_balances_are_those_that_are_read_first() {
+    fn the_first_read_fixes_unknown_balances() {
         let transfer = AccountsCall::Transfer { from: "a".into(), to: "b".into(), amount: 5 };
         let read = |held: [i64; 2]| AccountsCall::Read(balances(&map(held)).unwrap());
         let is_linearizable = |last: [i64; 2]| {

@@ -1,18 +1,18 @@
-//! What `queue`, `stack`, `bag` and `priority-queue` have in common: values are put in, and come out again.
+//! The model behind `queue`, `stack`, `bag` and `priority-queue`. A [`Discipline`] decides which value a removal
+//! returns.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `enqueue v` | `ok` | `v` is in it from then on, once more if it was already |
-//! | `enqueue v` | `fail` | nothing: it did not happen |
-//! | `enqueue v` | `info` | `v` may be in it from some later time on |
-//! | `dequeue` | `ok v` | `v` came out, and is in it once less |
-//! | `dequeue` | `ok nil`; `fail` with the error `empty` or `not-found` | nothing was in it |
-//! | `dequeue` | `fail` otherwise | nothing: it did not happen |
-//! | `dequeue` | `info`, whatever it carries | at some later time what was next may have come out, and nobody saw it |
+//! | `enqueue v` | `ok` | inserts `v`; duplicates are kept |
+//! | `enqueue v` | `fail` | no effect |
+//! | `enqueue v` | `info` | may insert `v` at any later time |
+//! | `dequeue` | `ok v` | removed one occurrence of `v` |
+//! | `dequeue` | `ok nil`; `fail` with the error `empty` or `not-found` | the container was empty |
+//! | `dequeue` | any other `fail` | no effect |
+//! | `dequeue` | `info`, with any value | may remove the next value at any later time |
 //!
-//! Other names for the two: `push` and `pop` of a stack, `add` and `remove` of a bag, `insert` and `remove-min` of a priority queue.
-//! Nil cannot be put in. The initial values are a vector, list or set of values (in the order in which they were put in); none
-//! unless given. Which value comes out is the [`Discipline`].
+//! A stack has `push` and `pop`, a bag `add` and `remove`, and a priority queue `insert` and `remove-min`. Nil cannot
+//! be inserted. The initial value is a vector, list or set in insertion order, and is empty by default.
 
 use std::fmt;
 use std::hash::Hash;
@@ -23,7 +23,7 @@ use super::{ModelChoiceError, shape};
 use crate::class::{Class, Role};
 use crate::model::{Meaning, Model, ModelError};
 
-/// The error of a removal that found nothing (string, keyword or symbol).
+/// The error of a removal from an empty container.
 const EMPTY: &str = "empty";
 
 /// A call on a container, with its result.
@@ -31,29 +31,28 @@ const EMPTY: &str = "empty";
 pub enum ContainerCall {
     Insert(Value),
     Remove(Value),
-    /// Something came out, and nobody knows what. Only crashed calls are this, which a search may leave out.
+    /// A crashed removal with an unknown result.
     RemoveAny,
     Empty,
 }
 
-/// The words that a container is spoken of with.
+/// The names that a container uses in histories and messages.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Words {
+pub struct Vocabulary {
     pub name: &'static str,
-    /// The object: `priority queue`.
+    /// The noun for messages, e.g. `priority queue`.
     pub object: &'static str,
-    /// The names of putting in, the usual one first.
+    /// The function names for insertion; the first one is used in messages.
     pub insert: &'static [&'static str],
-    /// The names of taking out, the usual one first.
+    /// The function names for removal; the first one is used in messages.
     pub remove: &'static [&'static str],
-    /// That something was taken out: `dequeued`.
+    /// The past tense of a removal, e.g. `dequeued`.
     pub removed: &'static str,
-    /// What the value that comes out next is: `head`; none if any may.
+    /// The noun for the next value, e.g. `head`; `None` if any value may be next.
     pub next: Option<&'static str>,
 }
 
-/// What a container's names decide, and nothing else of it.
-impl Words {
+impl Vocabulary {
     fn meaning(&self, operation: &Operation) -> Result<Meaning<ContainerCall>, ModelError> {
         let f = operation.f();
         if self.insert.contains(&f) {
@@ -98,16 +97,16 @@ fn remove_meaning(operation: &Operation) -> Meaning<ContainerCall> {
     }
 }
 
-/// Which value comes out of a container.
+/// The order in which a container returns its values.
 pub trait Discipline: Send + Sync + 'static {
-    /// What is in it.
+    /// The contents.
     type State: Contents;
-    /// How to speak of it.
-    const WORDS: &'static Words;
-    /// Its kind.
+    /// The names for histories and messages.
+    const VOCABULARY: &'static Vocabulary;
+    /// The data type, for specialized algorithms.
     const CLASS: Class;
 
-    /// With `value` taken out, if it can be what comes out.
+    /// Returns the state without `value`, or `None` if a removal cannot return it.
     fn remove(state: &Self::State, value: &Value) -> Option<Self::State> {
         if state.next() == Some(value) { state.without_next() } else { None }
     }
@@ -115,19 +114,19 @@ pub trait Discipline: Send + Sync + 'static {
 
 /// The values in a container.
 pub trait Contents: Clone + Eq + Hash + fmt::Debug + Default + Send + Sync + 'static {
-    /// With `value` in it once more.
-    fn and(&self, value: &Value) -> Self;
+    /// Returns the contents with `value` inserted.
+    fn inserted(&self, value: &Value) -> Self;
 
-    /// What comes out next, or, where any value may, one of them; `None` of an empty one.
+    /// Returns the next value, or any value of a bag; `None` if empty.
     fn next(&self) -> Option<&Value>;
 
-    /// Without that.
+    /// Returns the contents without [`Contents::next`].
     fn without_next(&self) -> Option<Self>;
 
-    /// The values, in an order that says something.
+    /// Returns the values in display order.
     fn values(&self) -> Vec<&Value>;
 
-    /// About how many bytes this has for itself.
+    /// Estimates the heap memory that is not shared with other states.
     fn heap_bytes(&self) -> usize;
 }
 
@@ -138,14 +137,14 @@ pub struct Container<D: Discipline> {
 }
 
 impl<D: Discipline> Container<D> {
-    /// A container with the initial values of the command line; an error if they are no collection, or one with nil.
+    /// Parses `--initial`, which must be a collection without nil.
     pub fn with_initial(initial: &Value) -> Result<Container<D>, ModelChoiceError> {
         match shape::elements(initial) {
             Some(values) if !values.iter().any(Value::is_nil) => {
-                let put_in = |state: D::State, value| state.and(value);
-                Ok(Container { initial: values.iter().fold(D::State::default(), put_in) })
+                let insert = |state: D::State, value| state.inserted(value);
+                Ok(Container { initial: values.iter().fold(D::State::default(), insert) })
             }
-            _ => Err(shape::wrong_initial(D::WORDS.name, "values, such as [1 2]", initial)),
+            _ => Err(shape::wrong_initial(D::VOCABULARY.name, "values, such as [1 2]", initial)),
         }
     }
 }
@@ -155,7 +154,7 @@ impl<D: Discipline> Model for Container<D> {
     type Call = ContainerCall;
 
     fn name(&self) -> &str {
-        D::WORDS.name
+        D::VOCABULARY.name
     }
 
     fn init(&self) -> D::State {
@@ -163,12 +162,12 @@ impl<D: Discipline> Model for Container<D> {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<ContainerCall>, ModelError> {
-        D::WORDS.meaning(operation)
+        D::VOCABULARY.meaning(operation)
     }
 
     fn step(&self, state: &D::State, call: &ContainerCall) -> Option<D::State> {
         match call {
-            ContainerCall::Insert(value) => Some(state.and(value)),
+            ContainerCall::Insert(value) => Some(state.inserted(value)),
             ContainerCall::Remove(value) => D::remove(state, value),
             ContainerCall::RemoveAny => state.without_next(),
             ContainerCall::Empty => state.next().is_none().then(|| state.clone()),
@@ -176,7 +175,7 @@ impl<D: Discipline> Model for Container<D> {
     }
 
     fn refusal(&self, state: &D::State, call: &ContainerCall) -> String {
-        let Words { object, removed, next: position, .. } = D::WORDS;
+        let Vocabulary { object, removed, next: position, .. } = D::VOCABULARY;
         match (call, state.next(), position) {
             (ContainerCall::Remove(value), Some(next), Some(position)) => {
                 format!("{removed} {value}, but the {object}'s {position} is {next}")
@@ -215,10 +214,10 @@ impl<D: Discipline> Model for Container<D> {
     }
 
     fn describe_call(&self, call: &ContainerCall) -> String {
-        D::WORDS.describe_call(call)
+        D::VOCABULARY.describe_call(call)
     }
 
     fn describe_state(&self, state: &D::State) -> String {
-        format!("{} = {}", D::WORDS.object, shape::list_in_words(state.values()))
+        format!("{} = {}", D::VOCABULARY.object, shape::list_in_words(state.values()))
     }
 }

@@ -2,17 +2,17 @@
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `add n`, `add` | `ok` | it is more by `n` from then on, or by 1; `n` may be negative |
-//! | `increment`, `decrement`, with or without `n` | | the same as `add n` and `add -n` |
-//! | `read` | `ok t` | it was `t`; nil is 0 |
-//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
-//! | `add-and-get n`, `increment-and-get` | `ok t`, or `ok [n t]` | it is more by `n` (or 1) from then on, and was `t` then |
-//! | `decrement-and-get`, with or without `n` | `ok t`, or `ok [n t]` | the same as `add-and-get -n` |
-//! | `add-and-get n` | `ok nil` | the same as of `add n` |
-//! | any addition | `fail` | nothing: it did not happen |
-//! | any addition | `info` | it may be more from some later time on |
+//! | `add n`, `add` | `ok` | adds `n`, or 1; `n` may be negative |
+//! | `increment`, `decrement`, with or without `n` | | same as `add n` and `add -n` |
+//! | `read` | `ok t` | the value was `t`; nil is 0 |
+//! | `read` | `fail`, `info` | ignored |
+//! | `add-and-get n`, `increment-and-get` | `ok t`, or `ok [n t]` | adds `n`, or 1; the new value is `t` |
+//! | `decrement-and-get`, with or without `n` | `ok t`, or `ok [n t]` | same as `add-and-get -n` |
+//! | `add-and-get n` | `ok nil` | same as `add n` |
+//! | any addition | `fail` | no effect |
+//! | any addition | `info` | may take effect at any later time |
 //!
-//! The initial value is a number; 0 unless given.
+//! The initial value defaults to 0.
 
 use labrys_history::{Completion, Operation, Value};
 
@@ -25,24 +25,23 @@ const NAME: &str = "counter";
 /// A call on a counter, with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CounterCall {
-    /// It is so much more from then on.
     Add(i64),
-    /// It was this.
+    /// A read that returned this value.
     Total(i64),
-    /// It is so much more from then on, and was this then.
+    /// The amount added, and the new value.
     AddAndTotal(i64, i64),
 }
 
-/// The model `counter`. A state is a sum of fewer than 2^64 numbers of 64 bits, which 128 bits hold.
+/// The model `counter`. The state is a sum of fewer than 2^64 amounts of 64 bits, so it fits in an `i128`.
 #[derive(Clone, Debug, Default)]
 pub struct Counter {
     initial: i64,
-    /// Whether nothing is ever subtracted.
+    /// Whether the history has no decrements.
     only_grows: bool,
 }
 
 impl Counter {
-    /// A counter with the initial value of the command line; an error if it is not a number of 64 bits.
+    /// Parses `--initial`, which must be a 64-bit integer.
     pub fn with_initial(initial: &Value) -> Result<Counter, ModelChoiceError> {
         match initial {
             Value::Nil => Ok(Counter::default()),
@@ -52,13 +51,13 @@ impl Counter {
     }
 }
 
-/// How much an addition adds: its argument, or 1 if it has none.
+/// Returns the signed amount of an addition; the argument defaults to 1.
 fn amount(operation: &Operation, sign: i64) -> Result<i64, ModelError> {
     let amount = match operation.value() {
         Value::Nil => Some(sign),
         value => value.as_int().and_then(|number| number.checked_mul(sign)),
     };
-    amount.ok_or_else(|| shape::wrong_argument(NAME, operation, "a number of 64 bits or nothing"))
+    amount.ok_or_else(|| shape::wrong_argument(NAME, operation, "a 64-bit integer or nil"))
 }
 
 fn read_meaning(operation: &Operation) -> Result<Meaning<CounterCall>, ModelError> {
@@ -68,9 +67,7 @@ fn read_meaning(operation: &Operation) -> Result<Meaning<CounterCall>, ModelErro
         }
         Completion::Ok { value: Value::Nil, .. } => Ok(Meaning::Completed(CounterCall::Total(0))),
         Completion::Fail { .. } | Completion::Info { .. } => Ok(Meaning::Nothing),
-        Completion::Ok { value, .. } => {
-            Err(shape::wrong_result(NAME, operation, "a number of 64 bits", value))
-        }
+        Completion::Ok { value, .. } => Err(shape::wrong_result(NAME, operation, "a 64-bit integer", value)),
     }
 }
 
@@ -88,7 +85,7 @@ fn add_and_get_meaning(operation: &Operation, sign: i64) -> Result<Meaning<Count
     match total {
         Value::Int(total) => Ok(Meaning::Completed(CounterCall::AddAndTotal(amount, *total))),
         Value::Nil => Ok(Meaning::Completed(CounterCall::Add(amount))),
-        _ => Err(shape::wrong_result(NAME, operation, "a number of 64 bits or [added total]", value)),
+        _ => Err(shape::wrong_result(NAME, operation, "a 64-bit integer or [added total]", value)),
     }
 }
 
@@ -193,10 +190,10 @@ mod tests {
 
     use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 
-    /// A counter to which numbers from `LEAST` to `MOST` are added.
-    struct Number<const LEAST: i64, const MOST: i64>;
+    /// A counter with amounts in `MIN..=MAX`.
+    struct Number<const MIN: i64, const MAX: i64>;
 
-    impl<const LEAST: i64, const MOST: i64> Object for Number<LEAST, MOST> {
+    impl<const MIN: i64, const MAX: i64> Object for Number<MIN, MAX> {
         type State = i64;
         const NAME: &'static str = "counter";
 
@@ -208,11 +205,11 @@ mod tests {
         }
 
         fn call(rng: &mut Rng, process: u64) -> Called {
-            let number = Value::Int(rng.random_range(LEAST..=MOST));
+            let number = Value::Int(rng.random_range(MIN..=MAX));
             let (f, argument) = match rng.random_range(0..6) {
                 0 => ("add", number),
                 1 => ("increment", Value::Nil),
-                2 if LEAST < 0 => (["decrement", "decrement-and-get"][rng.random_range(0..2)], number),
+                2 if MIN < 0 => (["decrement", "decrement-and-get"][rng.random_range(0..2)], number),
                 2 => ("add", number),
                 3 => ("add-and-get", number),
                 4 => ("increment-and-get", Value::Nil),

@@ -1,32 +1,32 @@
-//! The containers: `queue`, `stack`, `priority-queue` and `bag`. What completions mean stands in the table of [`super::container`].
+//! The models `queue`, `stack`, `priority-queue` and `bag`. [`super::container`] lists their operations.
 //!
-//! A crashed removal takes what is next, or nothing of an empty container.
+//! A crashed removal takes the next value, or has no effect on an empty container.
 //!
-//! # A crashed `remove` of a bag
+//! # Crashed removals from a bag
 //!
-//! It takes any value that it finds, which would make the model non-deterministic. Here it takes the least, and that decides
-//! the same: take an order that proves a history linearizable with some value taken by each. A crashed removal never
-//! completes, so real time lets it be later. Until the next removal that finds the bag empty, nobody notices that its value is
-//! still there: one more value never makes an addition, a removal of a value or another crashed removal illegal. So it may be moved directly before
-//! that one, or, if there is none, be left out. Then the crashed removals that took effect stand in blocks before removals that find the bag
-//! empty, each with as many of them as there are values, and such a block empties the bag in whatever order it takes them.
+//! A crashed removal may take any value, which would make the model nondeterministic. Letting it take the least value
+//! gives the same verdicts. Take a linearization in which each crashed removal takes some value. Such a removal never
+//! completes, so real time allows it to move later. An extra value never makes an insertion, a successful removal or
+//! another crashed removal illegal. So the removal can move to just before the next removal that finds the bag empty,
+//! or be dropped if there is none. The remaining crashed removals then form blocks, each with as many removals as the
+//! bag has values, and such a block empties the bag in any order.
 
 use labrys_history::Value;
 
-use super::container::{Container, Contents, Discipline, Words};
+use super::container::{Container, Contents, Discipline, Vocabulary};
 use crate::class::Class;
 use crate::persistent::{Chain, Entries, Fifo};
 
 /// The model `queue`.
 pub type Queue = Container<FirstInFirstOut>;
 
-/// What was put in first comes out first.
+/// FIFO order.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FirstInFirstOut;
 
 impl Discipline for FirstInFirstOut {
     type State = Fifo<Value>;
-    const WORDS: &'static Words = &Words {
+    const VOCABULARY: &'static Vocabulary = &Vocabulary {
         name: "queue",
         object: "queue",
         insert: &["enqueue", "push"],
@@ -38,7 +38,7 @@ impl Discipline for FirstInFirstOut {
 }
 
 impl Contents for Fifo<Value> {
-    fn and(&self, value: &Value) -> Self {
+    fn inserted(&self, value: &Value) -> Self {
         self.with(value.clone())
     }
 
@@ -62,13 +62,13 @@ impl Contents for Fifo<Value> {
 /// The model `stack`.
 pub type Stack = Container<LastInFirstOut>;
 
-/// What was put in last comes out first.
+/// LIFO order.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LastInFirstOut;
 
 impl Discipline for LastInFirstOut {
     type State = Chain<Value>;
-    const WORDS: &'static Words = &Words {
+    const VOCABULARY: &'static Vocabulary = &Vocabulary {
         name: "stack",
         object: "stack",
         insert: &["push", "enqueue"],
@@ -80,7 +80,7 @@ impl Discipline for LastInFirstOut {
 }
 
 impl Contents for Chain<Value> {
-    fn and(&self, value: &Value) -> Self {
+    fn inserted(&self, value: &Value) -> Self {
         self.with(value.clone())
     }
 
@@ -102,15 +102,15 @@ impl Contents for Chain<Value> {
 }
 
 /// The model `priority-queue`.
-pub type PriorityQueue = Container<LeastOut>;
+pub type PriorityQueue = Container<LeastFirst>;
 
-/// The least value comes out first, in the order of [`Value`].
+/// Removals return the least value in the order of [`Value`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LeastOut;
+pub struct LeastFirst;
 
-impl Discipline for LeastOut {
+impl Discipline for LeastFirst {
     type State = Entries<Value, usize>;
-    const WORDS: &'static Words = &Words {
+    const VOCABULARY: &'static Vocabulary = &Vocabulary {
         name: "priority-queue",
         object: "priority queue",
         insert: &["insert", "enqueue"],
@@ -122,7 +122,7 @@ impl Discipline for LeastOut {
 }
 
 impl Contents for Entries<Value, usize> {
-    fn and(&self, value: &Value) -> Self {
+    fn inserted(&self, value: &Value) -> Self {
         self.with_one_more(value)
     }
 
@@ -144,15 +144,15 @@ impl Contents for Entries<Value, usize> {
 }
 
 /// The model `bag`.
-pub type Bag = Container<AnyOut>;
+pub type Bag = Container<Unordered>;
 
-/// Any value comes out.
+/// Removals return any value.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AnyOut;
+pub struct Unordered;
 
-impl Discipline for AnyOut {
+impl Discipline for Unordered {
     type State = Entries<Value, usize>;
-    const WORDS: &'static Words = &Words {
+    const VOCABULARY: &'static Vocabulary = &Vocabulary {
         name: "bag",
         object: "bag",
         insert: &["add", "enqueue"],
@@ -178,8 +178,8 @@ mod tests {
     use crate::models::testing::{Answer, Called, Object, Op, Outcome, agrees_with_brute_force, recorded};
     use crate::verdict::Validity;
 
-    /// A container: its name, how putting in and taking out are called, and the position of the only value that may come out of values in
-    /// order of insertion; `None`: any may.
+    /// A container's name, its functions for insertion and removal, and the position of the next value in insertion
+    /// order (`None` if any value may be next).
     type Kind = (&'static str, [&'static str; 2], fn(&[i64]) -> Option<usize>);
 
     const QUEUE: usize = 0;
@@ -193,10 +193,10 @@ mod tests {
         ("priority-queue", ["insert", "remove-min"], |values| (0..values.len()).min_by_key(|&at| values[at])),
     ];
 
-    /// A container of the numbers up to `MOST`: if these are many, each is mostly there once.
-    struct Values<const KIND: usize, const MOST: i64>;
+    /// A container of numbers up to `MAX`. With a large `MAX`, values are mostly unique.
+    struct Values<const KIND: usize, const MAX: i64>;
 
-    impl<const KIND: usize, const MOST: i64> Object for Values<KIND, MOST> {
+    impl<const KIND: usize, const MAX: i64> Object for Values<KIND, MAX> {
         /// In order of insertion.
         type State = Vec<i64>;
         const NAME: &'static str = KINDS[KIND].0;
@@ -212,7 +212,7 @@ mod tests {
         fn call(rng: &mut Rng, process: u64) -> Called {
             let [insert, remove] = KINDS[KIND].1;
             let (f, argument) = match rng.random_range(0..2) {
-                0 => (insert, Value::Int(rng.random_range(1..=MOST))),
+                0 => (insert, Value::Int(rng.random_range(1..=MAX))),
                 _ => (remove, Value::Nil),
             };
             Called { process, key: None, f, argument }
@@ -243,10 +243,10 @@ mod tests {
         let outcomes = format!("{insert}, {remove}, {remove} empty");
         agrees_with_brute_force::<Values<KIND, 4>>(&outcomes);
         agrees_with_brute_force::<Values<KIND, 100>>(&outcomes);
-        long_histories_are_linearizable_until_a_removal_comes_much_too_soon::<KIND>();
+        assert_early_removal_is_detected::<KIND>();
     }
 
-    fn long_histories_are_linearizable_until_a_removal_comes_much_too_soon<const KIND: usize>() {
+    fn assert_early_removal_is_detected<const KIND: usize>() {
         let (name, [_, remove], _) = KINDS[KIND];
         let validity = |ops: &[Op]| {
             let checked =

@@ -1,41 +1,41 @@
-//! A register that only the latest holder of a lock may write. Holders lose the lock at any time, perhaps without knowing it; each acquisition
-//! has a token that is greater than all before, and a write with a lower token must be refused (Kleppmann, "How to do distributed locking",
-//! 2016).
+//! A register protected by fencing tokens. A holder can lose the lock at any time without noticing. Tokens increase
+//! with each acquisition, and a write with an outdated token must be rejected (Kleppmann, "How to do distributed
+//! locking", 2016).
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `acquire` | `ok t` | `t` is greater than all tokens before |
-//! | `write-if-held [t v]` | `ok` | no greater token was given or used before, and `t` was not released; the register holds `v` from then on |
-//! | `write-if-held [t v]` | `info` | the same at some later time, or nothing |
-//! | `release t` | `ok` | the same as for a write; `t` allows no write from then on |
+//! | `acquire` | `ok t` | `t` is greater than all earlier tokens |
+//! | `write-if-held [t v]` | `ok` | writes `v`; no greater token was issued or used, and `t` was not released |
+//! | `write-if-held [t v]` | `info` | may take effect at any later time |
+//! | `release t` | `ok` | has the precondition of a write; `t` allows no more writes |
 //! | `read` | `ok v` | the register held `v` |
-//! | all | otherwise | nothing |
+//! | any | any other | ignored |
 //!
-//! That the lock was busy or lost says nothing, because it may be lost and free again at any time. Nor does an acquisition whose token no client
-//! knows: it would only forbid writes, so whatever is legal with it is legal without it.
+//! Errors about a busy or lost lock are ignored, because the lock can be lost at any time. So is an acquisition with an
+//! unknown token: it could only forbid writes, so every order that is legal with it is legal without it.
 //!
-//! The initial value is that of the register.
+//! The initial value is the register's.
 
 use labrys_history::{Completion, Operation, Value};
 
 use super::shape;
 use crate::model::{Meaning, Model, ModelError};
 
-/// A call on a register behind a lock, with its result.
+/// A call on a fenced register, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum GuardedCall {
+pub enum FencedCall {
     Acquire(i64),
     Write(i64, Value),
     Release(i64),
     Read(Value),
 }
 
-/// The greatest token, whether it still allows writes, and the value.
+/// The state of a fenced register.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Guarded {
-    /// The greatest token that was given or used.
+pub struct FencedState {
+    /// The greatest token that was issued or used.
     pub token: i64,
-    /// Whether it was not released.
+    /// Whether that token is still unreleased.
     pub is_held: bool,
     pub value: Value,
 }
@@ -47,117 +47,115 @@ pub struct FencedRegister {
 }
 
 impl FencedRegister {
-    /// The name of this model.
+    /// The model's name.
     pub const NAME: &'static str = "fenced-register";
 
-    /// One that holds this before the first operation.
+    /// Returns a fenced register that initially holds `initial`.
     #[must_use]
     pub fn new(initial: Value) -> FencedRegister {
         FencedRegister { initial }
     }
 }
 
-impl Guarded {
+impl FencedState {
     fn allows(&self, token: i64) -> bool {
         token > self.token || (token == self.token && self.is_held)
     }
 
-    /// The state after `token` was used, if it still allows something.
-    fn used(&self, token: i64, is_held: bool, value: &Value) -> Option<Guarded> {
-        self.allows(token).then(|| Guarded { token, is_held, value: value.clone() })
+    /// Returns the state after using `token`, or `None` if the token is outdated or released.
+    fn used(&self, token: i64, is_held: bool, value: &Value) -> Option<FencedState> {
+        self.allows(token).then(|| FencedState { token, is_held, value: value.clone() })
     }
 }
 
 impl Model for FencedRegister {
-    type State = Guarded;
-    type Call = GuardedCall;
+    type State = FencedState;
+    type Call = FencedCall;
 
     fn name(&self) -> &str {
         Self::NAME
     }
 
-    fn init(&self) -> Guarded {
-        Guarded { token: 0, is_held: false, value: self.initial.clone() }
+    fn init(&self) -> FencedState {
+        FencedState { token: 0, is_held: false, value: self.initial.clone() }
     }
 
-    fn meaning(&self, operation: &Operation) -> Result<Meaning<GuardedCall>, ModelError> {
+    fn meaning(&self, operation: &Operation) -> Result<Meaning<FencedCall>, ModelError> {
         let wrong = |expected| shape::wrong_argument(Self::NAME, operation, expected);
         match (operation.f(), operation.completion()) {
             ("acquire", Completion::Ok { value, .. }) => match value.as_int() {
-                Some(token) => Ok(Meaning::Completed(GuardedCall::Acquire(token))),
+                Some(token) => Ok(Meaning::Completed(FencedCall::Acquire(token))),
                 None => Err(shape::wrong_result(Self::NAME, operation, "a token, which is a number", value)),
             },
             ("write-if-held", completion) => match operation.value().as_sequence() {
                 Some([Value::Int(token), value]) => {
-                    Ok(shape::of_update(completion, GuardedCall::Write(*token, value.clone())))
+                    Ok(shape::of_update(completion, FencedCall::Write(*token, value.clone())))
                 }
                 _ => Err(wrong("[token value]")),
             },
             ("release", completion) => {
                 let token = operation.value().as_int().ok_or_else(|| wrong("a token, which is a number"))?;
                 Ok(match completion {
-                    Completion::Ok { .. } => Meaning::Completed(GuardedCall::Release(token)),
+                    Completion::Ok { .. } => Meaning::Completed(FencedCall::Release(token)),
                     Completion::Fail { .. } | Completion::Info { .. } => Meaning::Nothing,
                 })
             }
-            ("read", Completion::Ok { value, .. }) => {
-                Ok(Meaning::Completed(GuardedCall::Read(value.clone())))
-            }
+            ("read", Completion::Ok { value, .. }) => Ok(Meaning::Completed(FencedCall::Read(value.clone()))),
             ("acquire" | "read", _) => Ok(Meaning::Nothing),
             _ => Err(shape::unknown_function(Self::NAME, operation, "acquire, write-if-held, release, read")),
         }
     }
 
-    fn step(&self, state: &Guarded, call: &GuardedCall) -> Option<Guarded> {
+    fn step(&self, state: &FencedState, call: &FencedCall) -> Option<FencedState> {
         match call {
-            GuardedCall::Acquire(token) if *token == state.token => None,
-            GuardedCall::Acquire(token) => state.used(*token, true, &state.value),
-            GuardedCall::Write(token, value) => state.used(*token, true, value),
-            GuardedCall::Release(token) => state.used(*token, false, &state.value),
-            GuardedCall::Read(read) => (*read == state.value).then(|| state.clone()),
+            FencedCall::Acquire(token) if *token == state.token => None,
+            FencedCall::Acquire(token) => state.used(*token, true, &state.value),
+            FencedCall::Write(token, value) => state.used(*token, true, value),
+            FencedCall::Release(token) => state.used(*token, false, &state.value),
+            FencedCall::Read(read) => (*read == state.value).then(|| state.clone()),
         }
     }
 
-    fn refusal(&self, state: &Guarded, call: &GuardedCall) -> String {
-        let Guarded { token: greatest, value: holds, .. } = state;
+    fn refusal(&self, state: &FencedState, call: &FencedCall) -> String {
+        let FencedState { token: greatest, value: holds, .. } = state;
         match call {
-            GuardedCall::Acquire(token) => {
-                format!("acquired with token {token}, but {greatest} was given before")
+            FencedCall::Acquire(token) => {
+                format!("acquired with token {token}, but {greatest} was issued earlier")
             }
-            GuardedCall::Write(token, _) | GuardedCall::Release(token) if token == greatest => {
+            FencedCall::Write(token, _) | FencedCall::Release(token) if token == greatest => {
                 format!("used token {token}, but it was released")
             }
-            GuardedCall::Write(token, _) | GuardedCall::Release(token) => {
-                format!("used token {token}, but {greatest} was given since")
+            FencedCall::Write(token, _) | FencedCall::Release(token) => {
+                format!("used token {token}, but {greatest} has been issued since")
             }
-            GuardedCall::Read(read) => format!("read {read}, but the register holds {holds}"),
+            FencedCall::Read(read) => format!("read {read}, but the register holds {holds}"),
         }
     }
 
     /// Tokens only grow.
-    fn is_unreachable(&self, state: &Guarded, call: &GuardedCall) -> bool {
+    fn is_unreachable(&self, state: &FencedState, call: &FencedCall) -> bool {
         !self.is_pure(call) && self.step(state, call).is_none()
     }
 
-    fn is_pure(&self, call: &GuardedCall) -> bool {
-        matches!(call, GuardedCall::Read(_))
+    fn is_pure(&self, call: &FencedCall) -> bool {
+        matches!(call, FencedCall::Read(_))
     }
 
     fn is_finite(&self) -> bool {
         true
     }
 
-    fn describe_call(&self, call: &GuardedCall) -> String {
+    fn describe_call(&self, call: &FencedCall) -> String {
         match call {
-            GuardedCall::Acquire(token) => format!("acquire → token {token}"),
-            GuardedCall::Write(token, value) => format!("write {value} with token {token}"),
-            GuardedCall::Release(token) => format!("release token {token}"),
-            GuardedCall::Read(value) => format!("read → {value}"),
+            FencedCall::Acquire(token) => format!("acquire → token {token}"),
+            FencedCall::Write(token, value) => format!("write {value} with token {token}"),
+            FencedCall::Release(token) => format!("release token {token}"),
+            FencedCall::Read(value) => format!("read → {value}"),
         }
     }
 
-    fn describe_state(&self, state: &Guarded) -> String {
-        let Guarded { token, is_held, value } = state;
+    fn describe_state(&self, state: &FencedState) -> String {
+        let FencedState { token, is_held, value } = state;
         let released = if *is_held { "" } else { ", which allows no write" };
         format!("register = {value}, the last token is {token}{released}")
     }
@@ -171,13 +169,13 @@ mod tests {
 
     use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 
-    /// Storage that refuses tokens lower than one that it has seen.
+    /// Storage that rejects tokens below the greatest one it has seen.
     struct Storage;
 
-    /// No token is greater.
+    /// The greatest token in these tests.
     const GREATEST: i64 = 3;
 
-    /// The greatest token, whether it was not released, and the value.
+    /// The greatest token, whether it is unreleased, and the value.
     type State = (i64, bool, Value);
 
     impl Object for Storage {
@@ -209,7 +207,7 @@ mod tests {
                 ("read", ..) => vec![(Answer::Ok(value.clone()), state.clone())],
                 ("acquire", ..) => {
                     let given = (last + 1..=GREATEST).flat_map(|token| {
-                        // Mostly the next one.
+                        // Prefer the next token.
                         [token].repeat(if token == last + 1 { 4 } else { 1 })
                     });
                     let given = given.map(|token| (Answer::Ok(token.into()), (token, true, value.clone())));
@@ -230,7 +228,7 @@ mod tests {
             }
         }
 
-        /// A token that no client knows allows nothing.
+        /// An acquisition with an unknown token has no effect.
         fn effects(state: &State, call: &Called) -> Vec<State> {
             match call.f {
                 "acquire" => vec![state.clone()],

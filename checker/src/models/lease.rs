@@ -1,71 +1,73 @@
-//! Keys that last as long as the lease that they were put with.
+//! A key that lives as long as the lease it is attached to.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `grant ttl` | `ok [lease ttl]` | this lease, which never was there, is there from then on |
-//! | `grant ttl` | `fail`, `info` | nothing: if there is a lease, nobody knows which |
-//! | `put [lease value]` | `ok` | the lease was there, and the key holds the value, until the lease ends |
-//! | `put [lease value]` | `info` | if the lease is there at some later time, the key may hold the value from then on |
-//! | `keep-alive lease` | `ok` | the lease was there |
-//! | `keep-alive lease` | `info` | nothing: how long a lease lasts is not looked at here |
-//! | `revoke lease` | `ok` | the lease was there, and is not from then on |
-//! | `revoke lease` | `info` | it may not be there from some later time on |
-//! | the last three | `fail` with the error `lease-unknown` | the lease was not there |
-//! | `read` | `ok v` | the key held `v`; nil: it did not exist |
-//! | all | `fail` otherwise | nothing: it did not happen |
+//! | `grant ttl` | `ok [lease ttl]` | creates a lease with a new ID |
+//! | `grant ttl` | `fail`, `info` | ignored: no client knows the ID |
+//! | `put [lease value]` | `ok` | the lease was live; the key holds the value until the lease ends |
+//! | `put [lease value]` | `info` | may take effect at any later time while the lease is live |
+//! | `keep-alive lease` | `ok` | the lease was live |
+//! | `keep-alive lease` | `info` | ignored |
+//! | `revoke lease` | `ok` | the lease was live, and ends |
+//! | `revoke lease` | `info` | may take effect at any later time |
+//! | `put`, `keep-alive`, `revoke` | `fail` with the error `lease-unknown` | the lease was not live |
+//! | `read` | `ok v` | the key held `v`; nil if it did not exist |
+//! | any | any other `fail` | no effect |
 //!
-//! Values are not nil. There is no initial value: no lease is there.
+//! Values cannot be nil. Initially there are no leases.
 //!
-//! **A lease may end at any moment**, by itself, and its key with it; it never comes back. Whether it ended *too early* is a matter of
-//! time, which a sequential specification does not know: [`crate::invariants::LeasesLast`] looks at that. What is left for this model:
-//! what was gone stays gone, and what nobody put is never there.
+//! A lease may expire at any moment, which deletes its key. A sequential specification has no time, so early expiry is
+//! left to [`crate::invariants::LeasesLast`]. This model checks that expired leases and deleted keys never return, and
+//! that reads return only written values.
 //!
-//! **Why ends by themselves need no search.** Here a lease ends when the first call says that it is not there: a read of nil while its key is
-//! there, or the error. (A grant says nothing of that: no number is given twice.) Take a legal order of the calls with the ends put in wherever they were. Between the end of a lease and the
-//! first call that says so stand only calls that say nothing of it: any call that wants it there would be illegal, and a put that
-//! crashed can be left out. So the end can be moved behind them, to that call, and the order stays legal. The other way round, an
-//! end just before the call that shows it is one that may happen.
+//! # Expiry needs no search
+//!
+//! The model expires a lease at the first call that observes its absence: a read of nil while its key exists, or
+//! `lease-unknown`. (A grant observes nothing, since IDs are never reused.) Take a legal order that includes the actual
+//! expiries. No call between an expiry and its first observation depends on that lease: a call that needs it would be
+//! illegal, and a crashed put can be dropped. So the expiry can move to just before the observation. Conversely, an
+//! expiry at that point is always possible.
 
 use labrys_history::{Completion, Operation, Value};
 
 use super::{ModelChoiceError, shape};
 use crate::model::{Meaning, Model, ModelError};
 
-/// The error of an operation with a lease that is not there.
+/// The error of an operation on a lease that is not live.
 const LEASE_UNKNOWN: &str = "lease-unknown";
 
-/// A call on leases and the key under them, with its result.
+/// A call on the leases or the key, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LeaseCall {
     Grant(i64),
-    /// A put with this lease of this value.
+    /// The lease and the value.
     Put(i64, Value),
     KeepAlive(i64),
     Revoke(i64),
     Unknown(i64),
-    /// A read that returned this; `None`: the key did not exist.
+    /// The value that was read; `None` if the key did not exist.
     Read(Option<Value>),
 }
 
-/// The leases that there were, and what the key holds with which of them.
+/// The state of the model `lease`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Leased {
-    /// The leases that were granted, in order, and of each whether it is there: whether nothing has shown that it has ended.
+    /// All granted leases, sorted by ID, each with whether it is live, i.e. not yet observed to have ended.
     pub leases: Vec<(i64, bool)>,
-    /// The key's value and its lease, one of those; `None`: it does not exist.
+    /// The key's value and lease; `None` if the key does not exist.
     pub key: Option<(Value, i64)>,
 }
 
 impl Leased {
-    /// The place of a lease among the others, or where it would stand.
-    fn place(&self, lease: i64) -> Result<usize, usize> {
+    /// Returns the position of a lease, or its insertion point.
+    fn position(&self, lease: i64) -> Result<usize, usize> {
         self.leases.binary_search_by_key(&lease, |&(lease, _)| lease)
     }
 
     fn without(&self, lease: i64) -> Leased {
         let mut after = self.clone();
-        if let Ok(place) = self.place(lease) {
-            after.leases[place].1 = false;
+        if let Ok(position) = self.position(lease) {
+            after.leases[position].1 = false;
         }
         after.key = after.key.filter(|(_, of)| *of != lease);
         after
@@ -77,13 +79,13 @@ impl Leased {
 pub struct Lease;
 
 impl Lease {
-    /// Its name in the table of models.
+    /// The model's name.
     pub const NAME: &'static str = "lease";
 
-    /// With the initial value of the command line: none.
+    /// Parses `--initial`.
     ///
     /// # Errors
-    /// If there is one.
+    /// Fails unless it is nil: this model has no initial value.
     pub fn with_initial(initial: &Value) -> Result<Lease, ModelChoiceError> {
         match initial {
             Value::Nil => Ok(Lease),
@@ -92,7 +94,7 @@ impl Lease {
     }
 }
 
-/// The lease and the time to live that a grant gave, if the completion has the right shape.
+/// Parses the result of a grant into the lease and its TTL in milliseconds.
 pub(crate) fn granted(value: &Value) -> Option<(i64, i64)> {
     match value.as_sequence()? {
         [lease, ttl_ms] => Some((lease.as_int()?, ttl_ms.as_int()?)),
@@ -100,7 +102,7 @@ pub(crate) fn granted(value: &Value) -> Option<(i64, i64)> {
     }
 }
 
-/// The lease that an operation other than `grant` and `read` was invoked with.
+/// Returns the lease in the argument of a `put`, `keep-alive` or `revoke`.
 pub(crate) fn lease_of(operation: &Operation) -> Option<i64> {
     match operation.f() {
         "put" => match operation.value().as_sequence()? {
@@ -112,7 +114,7 @@ pub(crate) fn lease_of(operation: &Operation) -> Option<i64> {
     }
 }
 
-/// Whether it was answered that the operation's lease is not there.
+/// Returns whether the operation failed with `lease-unknown`.
 pub(crate) fn is_unknown(completion: &Completion) -> bool {
     matches!(completion, Completion::Fail { error, .. } if shape::is_text(*error, LEASE_UNKNOWN))
 }
@@ -127,7 +129,7 @@ fn grant_meaning(operation: &Operation) -> Result<Meaning<LeaseCall>, ModelError
     }
 }
 
-/// What an operation with a lease means, which is `call` if it happened.
+/// Interprets an operation on `lease` whose successful form is `call`.
 fn with_lease(operation: &Operation, lease: i64, call: LeaseCall) -> Meaning<LeaseCall> {
     match operation.completion() {
         completion if is_unknown(&completion) => Meaning::Completed(LeaseCall::Unknown(lease)),
@@ -175,23 +177,23 @@ impl Model for Lease {
     }
 
     fn step(&self, state: &Leased, call: &LeaseCall) -> Option<Leased> {
-        let is_there = |lease: &i64| state.place(*lease).is_ok_and(|place| state.leases[place].1);
+        let is_live = |lease: &i64| state.position(*lease).is_ok_and(|position| state.leases[position].1);
         match call {
             LeaseCall::Grant(lease) => {
-                let place = state.place(*lease).err()?;
+                let position = state.position(*lease).err()?;
                 let mut after = state.clone();
-                after.leases.insert(place, (*lease, true));
+                after.leases.insert(position, (*lease, true));
                 Some(after)
             }
-            LeaseCall::Put(lease, value) => is_there(lease)
+            LeaseCall::Put(lease, value) => is_live(lease)
                 .then(|| Leased { leases: state.leases.clone(), key: Some((value.clone(), *lease)) }),
-            LeaseCall::KeepAlive(lease) => is_there(lease).then(|| state.clone()),
-            LeaseCall::Revoke(lease) => is_there(lease).then(|| state.without(*lease)),
+            LeaseCall::KeepAlive(lease) => is_live(lease).then(|| state.clone()),
+            LeaseCall::Revoke(lease) => is_live(lease).then(|| state.without(*lease)),
             LeaseCall::Unknown(lease) => Some(state.without(*lease)),
             LeaseCall::Read(read) => match (read, &state.key) {
                 (Some(read), Some((holds, _))) if read == holds => Some(state.clone()),
                 (Some(_), _) => None,
-                // Only the end of its lease takes a key away.
+                // The key disappears only when its lease ends.
                 (None, Some((_, lease))) => Some(state.without(*lease)),
                 (None, None) => Some(state.clone()),
             },
@@ -213,7 +215,7 @@ impl Model for Lease {
                 | LeaseCall::Revoke(lease)
                 | LeaseCall::Unknown(lease),
                 _,
-            ) => format!("lease {lease} is not there (any more)"),
+            ) => format!("lease {lease} has ended or was never granted"),
         }
     }
 
@@ -238,11 +240,11 @@ impl Model for Lease {
     }
 
     fn describe_state(&self, state: &Leased) -> String {
-        let there: Vec<i64> =
-            state.leases.iter().filter(|(_, is_there)| *is_there).map(|(lease, _)| *lease).collect();
-        let leases = match there.is_empty() {
+        let live: Vec<i64> =
+            state.leases.iter().filter(|(_, is_live)| *is_live).map(|(lease, _)| *lease).collect();
+        let leases = match live.is_empty() {
             true => "no lease".to_owned(),
-            false => format!("leases {}", shape::list_in_words(&there)),
+            false => format!("leases {}", shape::list_in_words(&live)),
         };
         match &state.key {
             Some((value, lease)) => format!("{leases}, the key holds {value} with lease {lease}"),
@@ -262,14 +264,14 @@ mod tests {
     use crate::models::find;
     use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 
-    /// Leases that end whenever they like, before any call.
+    /// Leases that may expire before any call.
     struct Leases;
 
     const UNKNOWN: Answer = Answer::Fail("lease-unknown");
-    /// Leases have numbers from 1 up to this.
-    const MOST: i64 = 2;
+    /// Lease IDs are in `1..=MAX_LEASE`.
+    const MAX_LEASE: i64 = 2;
 
-    /// The leases that are there, what the key holds with which of them, and the leases that ever were.
+    /// The live leases, the key's value and lease, and all leases ever granted.
     type State = (BTreeSet<i64>, Option<(i64, i64)>, BTreeSet<i64>);
 
     fn without((leases, key, granted): &State, lease: i64) -> State {
@@ -278,7 +280,7 @@ mod tests {
         (leases, key.filter(|(_, of)| *of != lease), granted.clone())
     }
 
-    /// The states that there may be after a while.
+    /// Returns the states after any subset of the leases has expired.
     fn later(state: &State) -> Vec<State> {
         let mut states = vec![state.clone()];
         for lease in &state.0 {
@@ -288,30 +290,30 @@ mod tests {
         states
     }
 
-    /// What a call is answered at once.
+    /// Returns the possible responses if no lease expires.
     fn answer(state: &State, call: &Called) -> Vec<(Answer, State)> {
         let (leases, key, granted) = state;
-        let said = |answer: Value, after: State| vec![(Answer::Ok(answer), after)];
+        let ok = |answer: Value, after: State| vec![(Answer::Ok(answer), after)];
         let same = call.argument.clone();
         match (call.f, call.argument.as_sequence()) {
             ("grant", _) => {
-                let new = (1..=MOST).filter(|lease| !granted.contains(lease));
+                let new = (1..=MAX_LEASE).filter(|lease| !granted.contains(lease));
                 let with = |set: &BTreeSet<i64>, lease| set.iter().copied().chain([lease]).collect();
                 let grant = |lease: i64| {
                     let after = (with(leases, lease), *key, with(granted, lease));
                     (Answer::Ok(Value::vector(vec![lease.into(), same.clone()])), after)
                 };
-                // Mostly the same one.
+                // Prefer lease 1.
                 new.flat_map(|lease| [lease].repeat(if lease == 1 { 4 } else { 1 })).map(grant).collect()
             }
             ("put", Some([Value::Int(lease), Value::Int(value)])) => match leases.contains(lease) {
-                true => said(same, (leases.clone(), Some((*value, *lease)), granted.clone())),
+                true => ok(same, (leases.clone(), Some((*value, *lease)), granted.clone())),
                 false => vec![(UNKNOWN, state.clone())],
             },
-            ("read", _) => said(key.map_or(Value::Nil, |(value, _)| value.into()), state.clone()),
+            ("read", _) => ok(key.map_or(Value::Nil, |(value, _)| value.into()), state.clone()),
             (f, _) => match call.argument.as_int().filter(|lease| leases.contains(lease)) {
-                Some(lease) if f == "revoke" => said(same, without(state, lease)),
-                Some(_) => said(same, state.clone()),
+                Some(lease) if f == "revoke" => ok(same, without(state, lease)),
+                Some(_) => ok(same, state.clone()),
                 None => vec![(UNKNOWN, state.clone())],
             },
         }
@@ -326,7 +328,7 @@ mod tests {
         }
 
         fn call(rng: &mut Rng, process: u64) -> Called {
-            let lease = Value::Int(if rng.random_bool(0.8) { 1 } else { rng.random_range(1..=MOST) });
+            let lease = Value::Int(if rng.random_bool(0.8) { 1 } else { rng.random_range(1..=MAX_LEASE) });
             let value = Value::Int(rng.random_range(0..2));
             let (f, argument) = match rng.random_range(0..12) {
                 0..4 => ("grant", Value::Int(1000)),
@@ -339,12 +341,12 @@ mod tests {
         }
 
         fn answers(state: &State, call: &Called) -> Vec<(Answer, State)> {
-            // Mostly no lease ends.
+            // Prefer that no lease expires.
             let at_once = std::iter::repeat_n(state.clone(), 2);
             at_once.chain(later(state)).flat_map(|state| answer(&state, call)).collect()
         }
 
-        /// A lease that nobody knows is none.
+        /// A grant with an unknown ID has no effect.
         fn effects(state: &State, call: &Called) -> Vec<State> {
             match call.f {
                 "grant" => vec![state.clone()],

@@ -1,14 +1,14 @@
-//! A list that grows at its end: `append` and `read`.
+//! An append-only list.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `append v` | `ok` | `v` is its last element from then on, until more are appended |
-//! | `append v` | `fail` | nothing: it did not happen |
-//! | `append v` | `info` | it may be appended at some later time |
-//! | `read` | `ok` with a vector or list | these were its elements, in this order; nil is empty |
-//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
+//! | `append v` | `ok` | appends `v` |
+//! | `append v` | `fail` | no effect |
+//! | `append v` | `info` | may take effect at any later time |
+//! | `read` | `ok` with a vector or list | the whole list, in order; nil is empty |
+//! | `read` | `fail`, `info` | ignored |
 //!
-//! The initial elements are a vector or list; none unless given.
+//! The initial value is a vector or list, and is empty by default.
 
 use labrys_history::{Completion, Operation, Value};
 
@@ -18,7 +18,7 @@ use crate::model::{Meaning, Model, ModelError};
 use crate::persistent::Chain;
 
 const NAME: &str = "list";
-/// Longer lists are not shown whole in a refusal.
+/// Explanations show lists up to this length in full.
 const SHOWN_WHOLE: usize = 12;
 
 /// A call on a list, with its result.
@@ -32,7 +32,7 @@ fn elements(vector: &Value) -> &[Value] {
     vector.as_sequence().unwrap_or_default()
 }
 
-/// Whether the list holds exactly these. O(n), or less if they differ near the end.
+/// Compares from the end, in O(n).
 fn is_equal(holds: &Chain<Value>, read: &[Value]) -> bool {
     holds.len() == read.len() && holds.backwards().eq(read.iter().rev())
 }
@@ -51,7 +51,7 @@ impl Default for List {
 }
 
 impl List {
-    /// A list with the initial elements of the command line; an error if they are no vector or list.
+    /// Parses `--initial`, which must be a vector or list.
     pub fn with_initial(initial: &Value) -> Result<List, ModelChoiceError> {
         match initial.as_sequence() {
             None if initial.is_nil() => Ok(List::default()),
@@ -115,7 +115,7 @@ impl Model for List {
         }
     }
 
-    /// A list keeps its elements.
+    /// The list only grows, so it must be a prefix of any later read.
     fn is_unreachable(&self, holds: &Chain<Value>, call: &ListCall) -> bool {
         let ListCall::Read(read) = call else { return false };
         let begins = elements(read).get(..holds.len()).is_some_and(|begin| is_equal(holds, begin));
@@ -157,7 +157,7 @@ mod tests {
 
     use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 
-    /// A list of so many different elements.
+    /// A list with `VALUES` distinct elements.
     struct Elements<const VALUES: i64>;
 
     impl<const VALUES: i64> Object for Elements<VALUES> {

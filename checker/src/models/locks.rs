@@ -1,28 +1,30 @@
-//! Locks: they are acquired and released, and differ in how often they may be held at a time, and in who may release them.
+//! Locks. They differ in their number of permits and in which client may release them.
 //!
-//! | model | held at a time | `acquire` fails with | `release` fails with | `--initial` |
+//! | model | capacity | `acquire` fails with | `release` fails with | `--initial` (default) |
 //! | --- | --- | --- | --- | --- |
-//! | `mutex` | once; any process releases it | `held` | `free` | `free` or `held` (`free`) |
-//! | `reentrant-mutex` | by one client, up to a limit | `held` | `not-holder` | `{:limit N}` (no limit) |
-//! | `semaphore` | so many permits; any process gives them back | `unavailable` | | the permits (1) |
-//! | `fenced-lock` | once, by one client | `held` | `not-holder` | the number that all tokens are greater than (0) |
+//! | `mutex` | 1; any process may release | `held` | `free` | `free` or `held` (`free`) |
+//! | `reentrant-mutex` | one client, up to a limit | `held` | `not-holder` | `{:limit N}` (no limit) |
+//! | `semaphore` | N permits; any process may release | `unavailable` | | N (1) |
+//! | `fenced-lock` | 1; only the holder may release | `held` | `not-holder` | an exclusive lower bound of the tokens (0) |
 //!
 //! | completion | meaning |
 //! | --- | --- |
-//! | `ok` | it was possible, and is done from then on |
-//! | `fail` with that error | too much was held for it; or, of a `release`, it was free or another's |
-//! | `fail` otherwise | nothing: it did not happen |
-//! | `info` | the same as `ok` at some later time, or nothing |
+//! | `ok` | the operation was legal and took effect |
+//! | `fail` with the error above | too few permits were free; for a `release`, the lock was free or held by another client |
+//! | any other `fail` | no effect |
+//! | `info` | may take effect at any later time |
 //!
-//! Other errors say nothing, `already-held` and `not-held` (of Jepsen's etcd test) among them: those are what a client knows about itself. The
-//! argument of a semaphore is the number of permits; 1 unless given.
+//! The errors `already-held` and `not-held` of Jepsen's etcd test describe the client's own state, so they are ignored
+//! too. The argument of a semaphore operation is a number of permits, 1 by default.
 //!
-//! The client is the process, or, if the argument is a map with `:client`, what stands under that. So a client that lives on after a crashed
-//! operation, as Jepsen's processes do not, should say its name.
+//! The client is the `:client` field of the argument, or else the process. A client that outlives a crashed operation,
+//! unlike a Jepsen process, should set that field.
 //!
-//! **Tokens.** `acquire` of a fenced lock returns a token that is greater than all before (a fence: storage that has seen a greater token turns away a
-//! holder who does not know yet that it lost the lock). One that nobody saw could be any that is greater than the last. Here it is the next number:
-//! the greater it is, the fewer tokens may follow, and nothing else depends on it, so whatever order is legal with some token is legal with the least.
+//! # Fencing tokens
+//!
+//! `acquire` on a fenced lock returns a token greater than all earlier ones. If the token is unknown, the model uses
+//! the last token plus one. A greater token only restricts later tokens, so an order that is legal with any token is
+//! legal with the least.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashSet;
@@ -31,57 +33,57 @@ use super::{ModelChoiceError, shape};
 use crate::class::{Class, Role};
 use crate::model::{Meaning, Model, ModelError};
 
-/// What distinguishes a kind of locks, besides the number of permits and the tokens.
+/// The properties of a kind of lock.
 #[derive(Debug)]
 struct Rules {
     name: &'static str,
-    /// Whether only the client that acquired it can release it, and acquire it again.
-    knows_holder: bool,
-    /// Whether an operation has a number of permits.
+    /// Whether only the holder can release or reacquire the lock.
+    tracks_holder: bool,
+    /// Whether operations take a number of permits.
     has_permits: bool,
-    /// The error of an `acquire` that found too much held.
+    /// The error of an `acquire` that found too few permits.
     denied: &'static str,
-    /// The error of a `release` that found it free, or held by another client.
+    /// The error of a `release` that found the lock free or held by another client.
     unheld: Option<&'static str>,
 }
 
 const MUTEX: Rules =
-    Rules { name: "mutex", knows_holder: false, has_permits: false, denied: "held", unheld: Some("free") };
+    Rules { name: "mutex", tracks_holder: false, has_permits: false, denied: "held", unheld: Some("free") };
 const REENTRANT_MUTEX: Rules =
-    Rules { name: "reentrant-mutex", knows_holder: true, unheld: Some("not-holder"), ..MUTEX };
+    Rules { name: "reentrant-mutex", tracks_holder: true, unheld: Some("not-holder"), ..MUTEX };
 const SEMAPHORE: Rules =
     Rules { name: "semaphore", has_permits: true, denied: "unavailable", unheld: None, ..MUTEX };
 const FENCED_LOCK: Rules = Rules { name: "fenced-lock", ..REENTRANT_MUTEX };
 
-/// What a call does, or observed.
+/// The effect or observation of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Does {
+pub enum Action {
     Acquire,
     Release,
-    /// It could not be acquired.
+    /// A failed `acquire`.
     Denied,
-    /// It could not be released.
+    /// A failed `release`.
     Unheld,
 }
 
 /// A call on a lock, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LockCall {
-    does: Does,
+    action: Action,
     permits: u64,
-    /// Who calls, if the lock knows its holder.
+    /// The caller, if the lock tracks its holder.
     client: Option<Value>,
     /// The token that an acquisition returned.
     token: Option<i64>,
 }
 
-/// What is held of a lock.
+/// The state of a lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Held {
     permits: u64,
-    /// The holder, if the lock knows it.
+    /// The holder, if the lock tracks it.
     client: Option<Value>,
-    /// The greatest token so far, if it has tokens.
+    /// The greatest token so far, if the lock has tokens.
     token: Option<i64>,
 }
 
@@ -89,7 +91,7 @@ pub struct Held {
 #[derive(Clone, Debug)]
 pub struct Lock {
     rules: &'static Rules,
-    /// How much may be held at a time.
+    /// The capacity.
     permits: u64,
     initial: Held,
 }
@@ -142,14 +144,14 @@ impl Lock {
             Value::Int(number) => u64::try_from(*number).ok().filter(|&number| number > 0),
             _ => None,
         };
-        permits
-            .ok_or_else(|| shape::wrong_argument(self.rules.name, operation, "a number above 0 or nothing"))
+        permits.ok_or_else(|| shape::wrong_argument(self.rules.name, operation, "a positive number or nil"))
     }
 }
 
-/// Whether no client got a token for a lock or released what it had not acquired. Then a mutex finds whatever a lock finds that knows its holder: each
-/// acquisition needs a release of each one before it, and only the holder releases. If an outcome is unknown, a release says nothing of the holder:
-/// clients of Jepsen's then go on as other processes.
+/// Returns whether no `acquire` returned a token and every `release` came from a client that had acquired the lock.
+/// Then `mutex` finds every violation that a lock with an owner would: each acquisition needs a release of the previous
+/// one, and only the holder releases. After an indeterminate operation, Jepsen's clients continue as new processes, so
+/// the process of a release is then ignored.
 pub(super) fn is_plain(operations: &[Operation]) -> bool {
     let is_unknown = |operation: &Operation| matches!(operation.completion(), Completion::Info { .. });
     let are_renamed = operations.iter().any(is_unknown);
@@ -168,7 +170,7 @@ pub(super) fn is_plain(operations: &[Operation]) -> bool {
     })
 }
 
-/// Whether all operations say a number, as those of a semaphore do.
+/// Returns whether every argument is a number, as for a semaphore.
 pub(super) fn may_have_permits(operations: &[Operation]) -> bool {
     operations.iter().all(|operation| match operation.completion() {
         Completion::Ok { value, .. } if !value.is_nil() && value != operation.value() => false,
@@ -189,23 +191,23 @@ impl Model for Lock {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<LockCall>, ModelError> {
-        let Rules { name, knows_holder, denied, unheld, .. } = *self.rules;
-        let (does, fails, error_of_failure) = match operation.f() {
-            "acquire" => (Does::Acquire, Does::Denied, Some(denied)),
-            "release" => (Does::Release, Does::Unheld, unheld),
+        let Rules { name, tracks_holder, denied, unheld, .. } = *self.rules;
+        let (action, fails, error_of_failure) = match operation.f() {
+            "acquire" => (Action::Acquire, Action::Denied, Some(denied)),
+            "release" => (Action::Release, Action::Unheld, unheld),
             _ => return Err(shape::unknown_function(name, operation, "acquire, release")),
         };
         let permits = self.permits_of(operation)?;
-        let client = knows_holder.then(|| shape::caller(operation));
-        let call = LockCall { does, permits, client, token: None };
-        let has_token = does == Does::Acquire && self.initial.token.is_some();
+        let client = tracks_holder.then(|| shape::caller(operation));
+        let call = LockCall { action, permits, client, token: None };
+        let has_token = action == Action::Acquire && self.initial.token.is_some();
         match operation.completion() {
             Completion::Fail { error, .. }
                 if error_of_failure.is_some_and(|text| shape::is_text(error, text)) =>
             {
-                Ok(Meaning::Completed(LockCall { does: fails, ..call }))
+                Ok(Meaning::Completed(LockCall { action: fails, ..call }))
             }
-            // A completion may repeat the argument: then it says nothing about a token.
+            // A completion that echoes its argument carries no token.
             Completion::Ok { value, .. } if has_token && !value.is_nil() && *value != *operation.value() => {
                 let wrong = || shape::wrong_result(name, operation, "a token, which is a number", value);
                 let token = Some(value.as_int().ok_or_else(wrong)?);
@@ -216,7 +218,7 @@ impl Model for Lock {
     }
 
     fn step(&self, held: &Held, call: &LockCall) -> Option<Held> {
-        let LockCall { does, permits, ref client, token } = *call;
+        let LockCall { action, permits, ref client, token } = *call;
         let is_available =
             (held.permits == 0 || held.client == *client) && permits <= self.permits - held.permits;
         let is_held = held.permits >= permits && held.client == *client;
@@ -224,15 +226,15 @@ impl Model for Lock {
             let client = client.clone().filter(|_| permits > 0);
             Held { permits, client, token }
         };
-        match does {
-            Does::Acquire => {
+        match action {
+            Action::Acquire => {
                 let token = held.token.map(|last| token.unwrap_or(last.saturating_add(1)));
                 let is_legal = is_available && (token.is_none() || token > held.token);
                 is_legal.then(|| holding(held.permits + permits, token))
             }
-            Does::Release => is_held.then(|| holding(held.permits - permits, held.token)),
-            Does::Denied => (!is_available).then(|| held.clone()),
-            Does::Unheld => (!is_held).then(|| held.clone()),
+            Action::Release => is_held.then(|| holding(held.permits - permits, held.token)),
+            Action::Denied => (!is_available).then(|| held.clone()),
+            Action::Unheld => (!is_held).then(|| held.clone()),
         }
     }
 
@@ -240,7 +242,7 @@ impl Model for Lock {
         format!("{}, but {}", self.describe_call(call), self.describe_state(held))
     }
 
-    /// States are numbers of permits and their holders, unless there is no limit, or a token.
+    /// The state is a permit count and a holder, so it is finite unless the count is unbounded or there are tokens.
     fn is_finite(&self) -> bool {
         self.permits < u64::MAX && self.initial.token.is_none()
     }
@@ -250,25 +252,25 @@ impl Model for Lock {
     }
 
     fn role<'c>(&self, call: &'c LockCall) -> Option<Role<'c>> {
-        Some(match call.does {
-            Does::Acquire => Role::Acquire(call.permits, call.client.as_ref()),
-            Does::Release => Role::Release(call.permits, call.client.as_ref()),
-            Does::Denied => Role::Denied,
-            Does::Unheld => Role::Unheld,
+        Some(match call.action {
+            Action::Acquire => Role::Acquire(call.permits, call.client.as_ref()),
+            Action::Release => Role::Release(call.permits, call.client.as_ref()),
+            Action::Denied => Role::Denied,
+            Action::Unheld => Role::Unheld,
         })
     }
 
     fn describe_call(&self, call: &LockCall) -> String {
         let permits = if self.rules.has_permits { format!(" {}", call.permits) } else { String::new() };
         let by = call.client.as_ref().map_or_else(String::new, |client| format!(" by {client}"));
-        match call.does {
-            Does::Acquire => {
+        match call.action {
+            Action::Acquire => {
                 let token = call.token.map_or_else(String::new, |token| format!(" → token {token}"));
                 format!("acquire{permits}{by}{token}")
             }
-            Does::Release => format!("release{permits}{by}"),
-            Does::Denied => format!("acquire{permits}{by} → {}", self.rules.denied),
-            Does::Unheld => format!("release{permits}{by} → {}", self.rules.unheld.unwrap_or_default()),
+            Action::Release => format!("release{permits}{by}"),
+            Action::Denied => format!("acquire{permits}{by} → {}", self.rules.denied),
+            Action::Unheld => format!("release{permits}{by} → {}", self.rules.unheld.unwrap_or_default()),
         }
     }
 
@@ -316,7 +318,7 @@ mod tests {
         }
 
         fn answers(&is_held: &bool, call: &Called) -> Vec<(Answer, bool)> {
-            // What a client knows about itself says nothing.
+            // This error describes only the client, so the model ignores it.
             let unknown = (Answer::Fail("not-held"), is_held);
             let wants_it_held = call.f == "release";
             if is_held == wants_it_held {
@@ -335,7 +337,7 @@ mod tests {
     struct ReentrantMutex;
 
     impl Object for ReentrantMutex {
-        /// The limit, who holds it, and how often.
+        /// The limit, the holder, and the hold count.
         type State = (i64, Option<Value>, i64);
         const NAME: &'static str = "reentrant-mutex";
 
@@ -380,7 +382,7 @@ mod tests {
     struct Semaphore;
 
     impl Object for Semaphore {
-        /// How many permits there are, and how many are free.
+        /// The total and the free permits.
         type State = (i64, i64);
         const NAME: &'static str = "semaphore";
 
@@ -416,11 +418,11 @@ mod tests {
 
     struct FencedLock;
 
-    /// No token is as great as this.
+    /// An exclusive upper bound of the tokens.
     const GREATEST: i64 = 20;
 
     impl Object for FencedLock {
-        /// Who holds it, and the last token.
+        /// The holder and the last token.
         type State = (Option<u64>, i64);
         const NAME: &'static str = "fenced-lock";
 
@@ -444,11 +446,11 @@ mod tests {
                     let with = |token: i64| (Some(process), token);
                     let mut answers: Vec<(Answer, Self::State)> = Vec::new();
                     for token in last + 1..GREATEST {
-                        // Often the next ones.
+                        // Prefer the next tokens.
                         let times = if token < last + 3 { 5 } else { 1 };
                         answers.extend((0..times).map(|_| (Answer::Ok(Value::Int(token)), with(token))));
                     }
-                    // Nobody saw the token: the argument says nothing of it.
+                    // The completion echoes the argument, so the token is unknown.
                     let unseen = |token| (Answer::Ok(call.argument.clone()), with(token));
                     answers.extend((last + 1..last + 4).map(unseen));
                     answers
@@ -474,8 +476,8 @@ mod tests {
         agrees_with_brute_force::<FencedLock>("acquire held, acquire, release, release not-holder");
     }
 
-    /// Clients that mostly acquire and release by turns.
-    fn by_turns(rng: &mut Rng) -> Vec<Op> {
+    /// Generates clients that mostly alternate between `acquire` and `release`.
+    fn alternating_clients(rng: &mut Rng) -> Vec<Op> {
         let mut ops = Vec::new();
         for process in 0..2 {
             let mut completed = rng.random_range(0..10);
@@ -495,10 +497,10 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_of_a_plain_lock_makes_no_difference() {
+    fn mutex_and_fenced_lock_agree_on_plain_histories() {
         let mut found = [0; 2];
         for number in 0..2_000 {
-            let ops = by_turns(&mut Seed(0x10c4).fork_index(number).rng());
+            let ops = alternating_clients(&mut Seed(0x10c4).fork_index(number).rng());
             let recorded = recorded(&ops);
             let operations = recorded.operations();
             if !is_plain(&operations) {

@@ -1,24 +1,22 @@
-//! A log of records with offsets, as a partition of Kafka's: `send` and `poll`. Offsets are 0, 1, 2, … without gaps.
+//! A log of records at the offsets 0, 1, 2, …, like a Kafka partition.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `send v` | `ok o`, or `ok [o v]` | `v` was appended, and its offset is `o` |
-//! | `send v` | `ok nil`, `ok v` with a `v` that is not a number | `v` was appended; nobody saw the offset |
-//! | `send v` | `fail` | nothing: it did not happen |
-//! | `send v` | `info` | it may be appended at some later time; nobody saw the offset |
-//! | `poll o`, `poll` | `ok [[o v] …]` | from offset `o` (or 0) on, the log had these; there may be more behind them |
-//! | `poll o`, `poll` | `ok [[o v position] …]` | the same, but there were no more |
-//! | `poll o` | `ok []` | the log had nothing from `o` on |
-//! | `poll` | `ok nil` | the same as `ok []` |
-//! | `poll` | `fail`, `info` | nothing: nobody saw an answer |
+//! | `send v` | `ok o`, or `ok [o v]` | appends `v` at offset `o` |
+//! | `send v` | `ok nil`; `ok v` if `v` is not a number | appends `v` at an unknown offset |
+//! | `send v` | `fail` | no effect |
+//! | `send v` | `info` | may take effect at any later time |
+//! | `poll o`, `poll` | `ok [[o v] …]` | the records from offset `o` (or 0); more may follow |
+//! | `poll o`, `poll` | `ok [[o v position] …]` | the same, up to the end of the log |
+//! | `poll o`, `poll` | `ok []`, `ok nil` | the log had no record at `o` |
+//! | `poll` | `fail`, `info` | ignored |
 //!
-//! Completions may repeat the argument, also if that is a number. So if no `send` of a history returned another number than it sent, nobody saw an
-//! offset.
+//! Completions may echo a numeric argument. So if every `send` returned its own argument, the results are not offsets.
 //!
-//! A watch resumes at a position: `poll [o position]`, and records `[o v position]`. It returns all changes up to some moment. What the positions are
-//! says nothing here.
+//! A watch is `poll [o position]` with records `[o v position]`, and returns all changes up to some moment. The model
+//! ignores the positions.
 //!
-//! The initial records are a vector or list of values; none unless given. A log for each topic and partition has a key.
+//! The initial value is a vector or list of records, and is empty by default. Use one key for each topic and partition.
 
 use labrys_history::{Completion, Operation, Value};
 
@@ -32,9 +30,9 @@ const NAME: &str = "log";
 /// A call on a log, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LogCall {
-    /// This was appended, at this offset or one that nobody saw.
+    /// The record, and its offset if known.
     Send(Value, Option<u64>),
-    /// From this offset on there were these records, with their offsets; and whether these were all.
+    /// The first offset, the records with their offsets, and whether they reach the end of the log.
     Poll(u64, Vec<(u64, Value)>, bool),
 }
 
@@ -42,12 +40,12 @@ pub enum LogCall {
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     initial: Chain<Value>,
-    /// Whether a number that a `send` returned is its argument, and no offset.
-    repeats_argument: bool,
+    /// Whether numeric results of `send` echo the argument instead of giving an offset.
+    echoes_argument: bool,
 }
 
 impl Log {
-    /// A log with the initial records of the command line; an error if they are no vector or list.
+    /// Parses `--initial`, which must be a vector or list.
     pub fn with_initial(initial: &Value) -> Result<Log, ModelChoiceError> {
         match initial.as_sequence() {
             None if initial.is_nil() => Ok(Log::default()),
@@ -61,13 +59,13 @@ fn offset(value: &Value) -> Option<u64> {
     value.as_int().and_then(|offset| u64::try_from(offset).ok())
 }
 
-fn send_meaning(operation: &Operation, repeats_argument: bool) -> Meaning<LogCall> {
+fn send_meaning(operation: &Operation, echoes_argument: bool) -> Meaning<LogCall> {
     let sent = |offset| LogCall::Send(operation.value().clone(), offset);
     match operation.completion() {
         Completion::Ok { value, .. } => {
             let offset = match value.as_sequence() {
                 Some([at, record]) if *record == *operation.value() => offset(at),
-                _ if repeats_argument => None,
+                _ if echoes_argument => None,
                 _ => offset(value),
             };
             Meaning::Completed(sent(offset))
@@ -81,7 +79,7 @@ fn poll_meaning(operation: &Operation) -> Result<Meaning<LogCall>, ModelError> {
         Value::Nil => Some(0),
         value => offset(value.as_sequence().and_then(<[Value]>::first).unwrap_or(value)),
     };
-    let from = from.ok_or_else(|| shape::wrong_argument(NAME, operation, "an offset or nothing"))?;
+    let from = from.ok_or_else(|| shape::wrong_argument(NAME, operation, "an offset or nil"))?;
     let Completion::Ok { value, .. } = operation.completion() else { return Ok(Meaning::Nothing) };
     if value.is_nil() {
         return Ok(Meaning::Completed(LogCall::Poll(from, Vec::new(), true)));
@@ -92,19 +90,19 @@ fn poll_meaning(operation: &Operation) -> Result<Meaning<LogCall>, ModelError> {
     };
     let records = value.as_sequence().and_then(|records| records.iter().map(record).collect());
     let has_position = |record: &Value| matches!(record.as_sequence(), Some([_, _, _]));
-    let are_all = value.as_sequence().is_some_and(|records| records.iter().all(has_position));
+    let reaches_end = value.as_sequence().is_some_and(|records| records.iter().all(has_position));
     match records {
-        Some(records) => Ok(Meaning::Completed(LogCall::Poll(from, records, are_all))),
+        Some(records) => Ok(Meaning::Completed(LogCall::Poll(from, records, reaches_end))),
         None => Err(shape::wrong_result(NAME, operation, "records [[offset value] …]", value)),
     }
 }
 
-/// Whether a poll from an offset on can have got this, or all of this. O(length of the log behind `from`).
-fn is_there(log: &Chain<Value>, from: u64, polled: &[(u64, Value)], are_all: bool) -> bool {
+/// Returns whether a poll from `from` can return `polled`. O(number of records after `from`).
+fn is_legal_poll(log: &Chain<Value>, from: u64, polled: &[(u64, Value)], reaches_end: bool) -> bool {
     let next = log.len() as u64;
     let Some(&(last, _)) = polled.last() else { return from >= next };
     let is_in_order = (from..).zip(polled).all(|(expected, &(offset, _))| offset == expected);
-    is_in_order && last < next && (last + 1 == next || !are_all) && {
+    is_in_order && last < next && (last + 1 == next || !reaches_end) && {
         let there = log.backwards().skip((next - 1 - last) as usize);
         polled.iter().rev().zip(there).all(|((_, polled), there)| polled == there)
     }
@@ -128,12 +126,12 @@ impl Model for Log {
             _ => false,
         };
         let mut sends = operations.iter().filter(|operation| operation.f() == "send");
-        Some(Log { repeats_argument: !sends.any(shows_offset), ..self.clone() })
+        Some(Log { echoes_argument: !sends.any(shows_offset), ..self.clone() })
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<LogCall>, ModelError> {
         match operation.f() {
-            "send" => Ok(send_meaning(operation, self.repeats_argument)),
+            "send" => Ok(send_meaning(operation, self.echoes_argument)),
             "poll" => poll_meaning(operation),
             _ => Err(shape::unknown_function(NAME, operation, "send, poll")),
         }
@@ -144,8 +142,8 @@ impl Model for Log {
             LogCall::Send(value, offset) => {
                 offset.is_none_or(|offset| offset == log.len() as u64).then(|| log.with(value.clone()))
             }
-            LogCall::Poll(from, records, are_all) => {
-                is_there(log, *from, records, *are_all).then(|| log.clone())
+            LogCall::Poll(from, records, reaches_end) => {
+                is_legal_poll(log, *from, records, *reaches_end).then(|| log.clone())
             }
         }
     }
@@ -164,7 +162,7 @@ impl Model for Log {
         };
         let skipped = (from..).zip(polled).find(|&(expected, &(offset, _))| offset != expected);
         if let Some((expected, (offset, _))) = skipped {
-            return format!("polled offset {offset} where {expected} was due");
+            return format!("polled offset {offset} where {expected} was expected");
         }
         if last >= next {
             return format!("polled offset {last}, but the next offset of the log is {next}");
@@ -175,19 +173,21 @@ impl Model for Log {
             Some(((offset, polled), holds)) => {
                 format!("polled {polled} at offset {offset}, but the log has {holds} there")
             }
-            None => format!("polled nothing behind offset {last}, but the next offset of the log is {next}"),
+            None => format!("polled nothing after offset {last}, but the next offset of the log is {next}"),
         }
     }
 
-    /// A log keeps its records: only a poll beyond its end, or a later offset, may still come true.
+    /// The log only grows, so an illegal call can become legal only through offsets beyond its end.
     fn is_unreachable(&self, log: &Chain<Value>, call: &LogCall) -> bool {
         let next = log.len() as u64;
         match call {
             LogCall::Send(_, offset) => offset.is_some_and(|offset| offset < next),
-            LogCall::Poll(from, records, are_all) => {
+            LogCall::Poll(from, records, reaches_end) => {
                 match records.partition_point(|&(offset, _)| offset < next) {
                     0 => records.is_empty() && *from < next,
-                    known => !is_there(log, *from, &records[..known], *are_all && known == records.len()),
+                    known => {
+                        !is_legal_poll(log, *from, &records[..known], *reaches_end && known == records.len())
+                    }
                 }
             }
         }
@@ -200,7 +200,7 @@ impl Model for Log {
     fn role<'c>(&self, call: &'c LogCall) -> Option<Role<'c>> {
         Some(match call {
             LogCall::Send(value, offset) => Role::Send(value, *offset),
-            LogCall::Poll(from, records, are_all) => Role::Poll(*from, records, *are_all),
+            LogCall::Poll(from, records, reaches_end) => Role::Poll(*from, records, *reaches_end),
         })
     }
 
@@ -234,7 +234,7 @@ mod tests {
     use crate::verdict::Validity;
     use crate::{CheckConfig, check};
 
-    /// A log of so many different records. `REPEATS`: they are numbers, and no `send` returns anything else than its argument.
+    /// A log with `VALUES` distinct records. With `REPEATS`, they are numbers and every `send` echoes its argument.
     struct Records<const VALUES: usize, const REPEATS: bool = false>;
 
     impl<const VALUES: usize, const REPEATS: bool> Object for Records<VALUES, REPEATS> {

@@ -1,4 +1,4 @@
-//! The table of models by name. A new model is a new file, with its tests at the end, and a line of [`MODELS`].
+//! The built-in models. To add one, write a file with its tests and add a row to [`MODELS`].
 
 mod accounts;
 mod container;
@@ -45,30 +45,30 @@ use crate::linearizable::Linearizable;
 use crate::model::ModelError;
 use crate::statistics::functions;
 
-/// A line of the table of models.
+/// A row of [`MODELS`].
 #[derive(Debug)]
 pub struct ModelEntry {
     /// The name on the command line.
     pub name: &'static str,
     /// One line for `--help`.
     pub description: &'static str,
-    /// Models that a history means rather than this one if it fits them too: they know less, or say more about the same operations.
+    /// Models that detection prefers if they fit too, because they have fewer functions or are stricter.
     yields_to: &'static [&'static str],
-    /// Makes it with the initial value given, or nil.
+    /// Builds the checker from the initial value, which is nil if none was given.
     make: fn(Value) -> Result<Linearizable, ModelChoiceError>,
 }
 
-/// All models, by name.
+/// All models, sorted by name.
 pub static MODELS: &[ModelEntry] = &[
     ModelEntry {
         name: Accounts::NAME,
-        description: "balances: transfer {:from a, :to b, :amount n}, read of all; --initial BALANCES (those that are read first)",
+        description: "balances: transfer {:from a, :to b, :amount n}, read; --initial BALANCES (from the first read)",
         yields_to: &["register"],
         make: |initial| Accounts::with_initial(&initial).map(Linearizable::new),
     },
     ModelEntry {
         name: "bag",
-        description: "values in no order: add, remove; --initial VALUES ([])",
+        description: "a multiset: add, remove; --initial VALUES ([])",
         yields_to: &["queue"],
         make: |initial| Bag::with_initial(&initial).map(Linearizable::new),
     },
@@ -86,7 +86,7 @@ pub static MODELS: &[ModelEntry] = &[
     },
     ModelEntry {
         name: "fenced-lock",
-        description: "acquire, which returns a token greater than all before, and release; --initial TOKEN (0)",
+        description: "acquire, which returns an increasing fencing token, and release; --initial TOKEN (0)",
         yields_to: &[],
         make: |initial| Lock::fenced_lock(&initial).map(Linearizable::new),
     },
@@ -104,7 +104,7 @@ pub static MODELS: &[ModelEntry] = &[
     },
     ModelEntry {
         name: "lease",
-        description: "a key that lasts as long as its lease: grant, put, keep-alive, revoke, read, and how long each lasted",
+        description: "a key attached to a lease: grant, put, keep-alive, revoke, read; also checks TTLs",
         yields_to: &["register"],
         make: |initial| Lease::with_initial(&initial).map(Linearizable::new),
     },
@@ -164,13 +164,13 @@ pub static MODELS: &[ModelEntry] = &[
     },
     ModelEntry {
         name: "semaphore",
-        description: "acquire, release so many; --initial PERMITS (1)",
+        description: "acquire, release of N permits; --initial PERMITS (1)",
         yields_to: &["mutex", "fenced-lock"],
         make: |initial| Lock::semaphore(&initial).map(Linearizable::new),
     },
     ModelEntry {
         name: "session-register",
-        description: "reads may be stale, but not go back within a process: read, write, cas; --initial VALUE (nil)",
+        description: "linearizable writes, and monotonic reads per process: read, write, cas; --initial VALUE (nil)",
         yields_to: &["cas-register", "register"],
         make: |initial| Ok(Linearizable::new(SessionRegister::new(initial))),
     },
@@ -194,34 +194,34 @@ pub static MODELS: &[ModelEntry] = &[
     },
 ];
 
-/// There is no such model, or not one alone.
+/// An error in choosing or detecting a model.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ModelChoiceError {
-    /// None of that name.
+    /// No model has this name.
     #[error("unknown model {name:?}. Use one of {}", known_names())]
     UnknownModel {
-        /// The name that was asked for.
+        /// The requested name.
         name: String,
     },
-    /// None with that initial value.
+    /// The initial value does not suit the model.
     #[error("the initial value of the model {model}: expected {expected}, found {found}")]
     WrongInitial {
-        /// The name that was asked for.
+        /// The model's name.
         model: String,
-        /// What the model wants, for a person.
+        /// A description of the expected shape.
         expected: String,
-        /// What is there, as EDN.
+        /// The actual value, as EDN.
         found: String,
     },
-    /// None knows what a history does.
-    #[error("{}", nearly.as_ref().map_or_else(|| format!("no model knows all of {}", functions.join(", ")), ToString::to_string))]
+    /// No model can interpret the history.
+    #[error("{}", nearly.as_ref().map_or_else(|| format!("no model supports all of {}", functions.join(", ")), ToString::to_string))]
     NoneMatches {
         /// The functions of the history.
         functions: Vec<String>,
-        /// What keeps a model from reading it that has all these functions.
+        /// The error of a model that supports all these functions but rejects an argument or result.
         nearly: Option<Box<ModelError>>,
     },
-    /// A history may mean one or the other.
+    /// Several models fit the history.
     #[error("{} may be operations on {}", functions.join(" and "), models.join(" or "))]
     SeveralMatch {
         /// The functions of the history.
@@ -231,16 +231,16 @@ pub enum ModelChoiceError {
     },
 }
 
-/// Functions that programs have for queues as well as for stacks.
+/// Function names that are common for both queues and stacks.
 const PUSH_AND_POP: [&str; 2] = ["pop", "push"];
 
-/// So many operations of each function are looked at to find a model.
+/// The number of operations per function that detection samples.
 const SAMPLED: usize = 1_000;
 
-/// The functions of a history, and the one model that its operations mean.
+/// Detects the model of a history. Returns the history's functions and the model's name.
 ///
 /// # Errors
-/// If there is none, or more than one.
+/// Fails unless exactly one model fits.
 pub fn meant_by(operations: &[Operation]) -> Result<(Vec<String>, &'static str), ModelChoiceError> {
     let by_function = functions(operations, SAMPLED);
     let functions: Vec<String> = by_function.iter().map(|function| function.name.to_owned()).collect();
@@ -252,11 +252,11 @@ pub fn meant_by(operations: &[Operation]) -> Result<(Vec<String>, &'static str),
         |entry: &&ModelEntry| (entry.make)(Value::Nil).is_ok_and(|model| model.knows(&sampled).is_ok());
     let fitting: Vec<&ModelEntry> = MODELS.iter().filter(knows).collect();
     let names: Vec<&'static str> = fitting.iter().map(|entry| entry.name).collect();
-    let is_meant = |entry: &&&ModelEntry| !entry.yields_to.iter().any(|other| names.contains(other));
-    let models: Vec<&'static str> = fitting.iter().filter(is_meant).map(|entry| entry.name).collect();
+    let is_preferred = |entry: &&&ModelEntry| !entry.yields_to.iter().any(|other| names.contains(other));
+    let models: Vec<&'static str> = fitting.iter().filter(is_preferred).map(|entry| entry.name).collect();
     match models.as_slice() {
         [] => {
-            let nearly = MODELS.iter().find_map(|entry| obstacle(entry, &sampled)).map(Box::new);
+            let nearly = MODELS.iter().find_map(|entry| shape_error(entry, &sampled)).map(Box::new);
             Err(ModelChoiceError::NoneMatches { functions, nearly })
         }
         ["fenced-lock"] if locks::may_have_permits(operations) => {
@@ -269,8 +269,9 @@ pub fn meant_by(operations: &[Operation]) -> Result<(Vec<String>, &'static str),
     }
 }
 
-/// What keeps a model from reading operations all of whose functions it knows. Those of a function stand together.
-fn obstacle(entry: &ModelEntry, operations: &[Operation]) -> Option<ModelError> {
+/// Returns the error of a model that supports all functions but rejects an operation. `operations` must be grouped by
+/// function.
+fn shape_error(entry: &ModelEntry, operations: &[Operation]) -> Option<ModelError> {
     let model = (entry.make)(Value::Nil).ok()?;
     let is_unknown = |of_function: &[Operation]| {
         matches!(model.knows(&of_function[..1]), Err(ModelError::UnknownFunction { .. }))
@@ -285,10 +286,10 @@ fn known_names() -> String {
     MODELS.iter().map(|entry| entry.name).collect::<Vec<_>>().join(", ")
 }
 
-/// The checker of linearizability by the model called `name`, with the initial value given or nil.
+/// Returns the linearizability checker for the model `name`. The initial value defaults to nil.
 ///
 /// # Errors
-/// If there is none of that name, or not with that initial value.
+/// Fails if the model is unknown or the initial value does not suit it.
 pub fn find(name: &str, initial: Option<Value>) -> Result<Linearizable, ModelChoiceError> {
     match MODELS.iter().find(|entry| entry.name == name) {
         Some(entry) => (entry.make)(initial.unwrap_or_default()),
@@ -302,7 +303,7 @@ mod tests {
     use crate::check::Context;
 
     #[test]
-    fn the_table_is_in_order_of_names_and_each_line_makes_the_model_that_it_names() {
+    fn the_table_is_sorted_and_each_row_builds_the_named_model() {
         assert!(MODELS.is_sorted_by(|a, b| a.name < b.name));
         for entry in MODELS {
             let verdict = find(entry.name, None).unwrap().check_operations(&[], &Context::default()).unwrap();

@@ -1,21 +1,17 @@
-//! A register that holds one value: `read` and `write`, and, as the model `cas-register`, `cas` too.
+//! A register with `read` and `write`. The model `cas-register` adds `cas`.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `read` | `ok v` | the register held `v` |
-//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
-//! | `write v` | `ok` | it holds `v` from then on |
-//! | `write v` | `fail` | nothing: it did not happen |
-//! | `write v` | `info` | it may hold `v` from some later time on |
-//! | `cas [a b]` | `ok` | it held `a`, and holds `b` from then on |
-//! | `cas [a b]` | `fail` with the error `precondition-failed` | it held something else than `a` |
-//! | `cas [a b]` | `fail` with the error `not-found` | it held nil |
-//! | `cas [a b]` | `fail` otherwise | nothing |
-//! | `cas [a b]` | `info` | if it holds `a` at some later time, it may hold `b` from then on |
+//! | `read` | `ok v` | the register held `v`; nil if it was absent |
+//! | `read` | `fail`, `info` | ignored |
+//! | `write v` | `ok` | writes `v` |
+//! | `cas [a b]` | `ok` | replaces `a` with `b` |
+//! | `cas [a b]` | `fail` with the error `precondition-failed` | the register did not hold `a` |
+//! | `cas [a b]` | `fail` with the error `not-found` | the register held nil |
+//! | `write`, `cas` | any other `fail` | no effect, as in Knossos |
+//! | `write`, `cas` | `info` | may take effect at any later time |
 //!
-//! `r` and `w` are read as `read` and `write`. The initial value is nil unless given.
-//!
-//! A read of nil observes that the register is absent. A `cas` that fails without an error only says that it did not happen, as in Knossos.
+//! `r` and `w` are aliases of `read` and `write`. The initial value defaults to nil.
 
 use labrys_history::{Completion, Operation, Value};
 
@@ -29,25 +25,25 @@ pub const PRECONDITION_FAILED: &str = "precondition-failed";
 /// A call on a register, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum RegisterCall {
-    /// A read that returned this.
+    /// A read that returned this value.
     Read(Value),
-    /// A write of this.
+    /// A write of this value.
     Write(Value),
-    /// This was put at the end of what it held: a text behind a text, any value as the last element of a vector.
+    /// Appends a string to a string, or an element to a vector.
     Append(Value),
     /// A compare-and-set that found the expected value and replaced it.
     Cas {
-        /// What it expected and found.
+        /// The old value.
         expected: Value,
-        /// What it wrote.
+        /// The new value.
         new: Value,
     },
-    /// A compare-and-set that found something else than this.
+    /// A failed compare-and-set that expected this value.
     CasUnequal(Value),
 }
 
 impl RegisterCall {
-    /// What is there behind it, if it is possible where this is there.
+    /// Returns the register's value after the call, or `None` if the call is illegal while it holds `holds`.
     pub(super) fn after(&self, holds: &Value) -> Option<Value> {
         match self {
             RegisterCall::Read(read) => (read == holds).then(|| holds.clone()),
@@ -68,7 +64,7 @@ impl RegisterCall {
         }
     }
 
-    /// What it did, in words.
+    /// Describes the call in the past tense.
     pub(super) fn did(&self) -> String {
         match self {
             RegisterCall::Read(value) => format!("read {value}"),
@@ -80,7 +76,7 @@ impl RegisterCall {
     }
 }
 
-/// `value` at the end of what is there, if that has an end.
+/// Appends `value` to a string, a sequence or nil. Returns `None` for other types.
 fn appended(holds: &Value, value: &Value) -> Option<Value> {
     match (holds, value) {
         (Value::Nil, Value::String(_)) => Some(value.clone()),
@@ -101,19 +97,19 @@ pub struct Register {
 }
 
 impl Register {
-    /// A register of reads and writes that holds `initial`.
+    /// Returns a read-write register that initially holds `initial`.
     #[must_use]
     pub fn new(initial: Value) -> Register {
         Register { name: "register", initial }
     }
 
-    /// A register with compare-and-set that holds `initial`.
+    /// Returns a compare-and-set register that initially holds `initial`.
     #[must_use]
     pub fn with_cas(initial: Value) -> Register {
         Register::named("cas-register", initial)
     }
 
-    /// The same by another name.
+    /// Returns a compare-and-set register that uses `name` in messages.
     pub(super) fn named(name: &'static str, initial: Value) -> Register {
         Register { name, ..Register::new(initial) }
     }

@@ -1,24 +1,23 @@
-//! A register whose writes are linearizable and whose reads may be stale, but never go back in time within a session: what
-//! a store promises that reads from any replica and remembers how far a client has seen (ZooKeeper's single system image).
+//! A register with linearizable writes, and reads that may be stale but are monotonic within a session, like
+//! ZooKeeper's single system image.
 //!
-//! A session is a process. The register has had a row of values, one after the other; each session has seen it up to one of
-//! them. Reading gives that one or any later one, up to the present one.
+//! A session is a process. The state is the sequence of all versions, and the latest version that each session has
+//! seen. A read may return that version or any later one.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `read` | `ok v` | `v` is one of the values from the last that this session has seen to the present one, and is seen by it from then on |
-//! | `read` | `fail`, `info` | nothing: nobody saw an answer |
-//! | `write v` | `ok` | it holds `v` from then on, and this session has seen that |
-//! | `write v` | `fail` | nothing: it did not happen |
-//! | `cas [a b]` | `ok` | its present value was `a`, and is `b` from then on; this session has seen that |
-//! | `cas [a b]` | `fail` with the error `precondition-failed` | its present value was something else than `a`, and this session has seen it |
-//! | `cas [a b]` | `fail` otherwise | nothing |
-//! | `write`, `cas` | `info` | the same as `ok` at some later time, or nothing |
+//! | `read` | `ok v` | the session advances to a version with the value `v` |
+//! | `read` | `fail`, `info` | ignored |
+//! | `write v` | `ok` | adds the version `v`, and the session advances to it |
+//! | `cas [a b]` | `ok` | the current version was `a`; adds `b` like a write |
+//! | `cas [a b]` | `fail` with the error `precondition-failed` | the current version was not `a`, and the session advances to it |
+//! | `write`, `cas` | any other `fail` | no effect |
+//! | `write`, `cas` | `info` | may take effect at any later time |
 //!
-//! `r` and `w` are read as `read` and `write`. The initial value is nil unless given.
+//! `r` and `w` are aliases of `read` and `write`. The initial value defaults to nil.
 //!
-//! **A value that was written more than once**: a read of it may have seen any of the writes from the last seen one on. Here it is the
-//! earliest: whatever a session may read after it has seen a later one, it may read after the earlier one too.
+//! If several readable versions have the value of a read, the model picks the earliest. That loses no legal order:
+//! every read that is legal after a later version is legal after an earlier one.
 
 use labrys_history::{Operation, Value};
 
@@ -29,34 +28,34 @@ use crate::persistent::{Chain, Entries};
 
 const NAME: &str = "session-register";
 
-/// What a session calls, with the result.
+/// A session's call, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SessionCall {
     /// The process.
     pub session: Value,
-    /// What it does to the register.
-    pub does: RegisterCall,
+    /// The call on the register.
+    pub call: RegisterCall,
 }
 
-/// The values that there were, and how far each session has seen.
+/// All versions of the register, and each session's position in them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Versions {
     values: Chain<Value>,
-    /// By session the position of the last value that it has seen; a session that is not here has seen the first.
+    /// The latest version that each session has seen; 0 for sessions without an entry.
     seen: Entries<Value, usize>,
 }
 
 impl Versions {
-    fn present(&self) -> &Value {
+    fn current(&self) -> &Value {
         self.values.last().expect("there is the initial value")
     }
 
-    /// The number of values from the last that `session` has seen to the present one.
+    /// Returns the number of versions that `session` may read.
     fn readable_by(&self, session: &Value) -> usize {
         self.values.len() - self.seen.get(session).copied().unwrap_or(0)
     }
 
-    /// `session` has seen the value at `position`.
+    /// Advances `session` to the version at `position`.
     fn with_seen(mut self, session: &Value, position: usize) -> Versions {
         if position > 0 {
             self.seen = self.seen.with(session.clone(), position);
@@ -77,7 +76,7 @@ pub struct SessionRegister {
 }
 
 impl SessionRegister {
-    /// A register that holds `initial`, which all sessions have seen.
+    /// Returns a register that initially holds `initial`.
     #[must_use]
     pub fn new(initial: Value) -> SessionRegister {
         SessionRegister { register: Register::named(NAME, initial) }
@@ -97,43 +96,43 @@ impl Model for SessionRegister {
     }
 
     fn meaning(&self, operation: &Operation) -> Result<Meaning<SessionCall>, ModelError> {
-        let call = |does| SessionCall { session: shape::process(operation), does };
+        let in_session = |call| SessionCall { session: shape::process(operation), call };
         Ok(match self.register.meaning(operation)? {
-            Meaning::Completed(does) => Meaning::Completed(call(does)),
-            Meaning::Crashed(does) => Meaning::Crashed(call(does)),
+            Meaning::Completed(call) => Meaning::Completed(in_session(call)),
+            Meaning::Crashed(call) => Meaning::Crashed(in_session(call)),
             Meaning::Nothing => Meaning::Nothing,
         })
     }
 
     fn step(&self, versions: &Versions, call: &SessionCall) -> Option<Versions> {
-        let (session, present) = (&call.session, versions.present());
-        match &call.does {
+        let (session, current) = (&call.session, versions.current());
+        match &call.call {
             RegisterCall::CasUnequal(expected) => {
-                (expected != present).then(|| versions.clone().with_seen(session, versions.values.len() - 1))
+                (expected != current).then(|| versions.clone().with_seen(session, versions.values.len() - 1))
             }
             RegisterCall::Read(value) => {
-                // It takes the earliest value that it can be. O(number of values that the session may read).
+                // Pick the earliest matching version. O(number of readable versions).
                 let readable = versions.values.backwards().take(versions.readable_by(session));
                 let (back, _) = readable.enumerate().filter(|(_, there)| *there == value).last()?;
                 Some(versions.clone().with_seen(session, versions.values.len() - 1 - back))
             }
-            change => Some(versions.with_value(session, &change.after(present)?)),
+            change => Some(versions.with_value(session, &change.after(current)?)),
         }
     }
 
     fn refusal(&self, versions: &Versions, call: &SessionCall) -> String {
-        let present = versions.present();
-        match &call.does {
+        let current = versions.current();
+        match &call.call {
             RegisterCall::Read(read) => match versions.readable_by(&call.session) {
-                1 => format!("read {read}, but the session has seen {present}, which is the present value"),
+                1 => format!("read {read}, but the session has seen {current}, which is the current value"),
                 readable => {
-                    let oldest = versions.values.backwards().nth(readable - 1).unwrap_or(present);
+                    let oldest = versions.values.backwards().nth(readable - 1).unwrap_or(current);
                     format!(
-                        "read {read}, which is not among the {readable} values from {oldest}, which the session has seen, to {present}"
+                        "read {read}, which is not among the {readable} values from {oldest}, which the session has seen, to {current}"
                     )
                 }
             },
-            other => self.register.refusal(present, other),
+            other => self.register.refusal(current, other),
         }
     }
 
@@ -142,7 +141,7 @@ impl Model for SessionRegister {
     }
 
     fn describe_call(&self, call: &SessionCall) -> String {
-        format!("{} by {}", self.register.describe_call(&call.does), call.session)
+        format!("{} by {}", self.register.describe_call(&call.call), call.session)
     }
 
     fn describe_state(&self, versions: &Versions) -> String {
@@ -164,7 +163,7 @@ mod tests {
 
     struct Sessions;
 
-    /// All values that there were, and the last that each process has seen.
+    /// All versions, and the latest one that each process has seen.
     type State = (Vec<Value>, BTreeMap<u64, usize>);
 
     impl Object for Sessions {

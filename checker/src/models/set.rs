@@ -1,27 +1,24 @@
-//! A set of values: `add`, `remove`, `contains` and `read`.
+//! A set with `add`, `remove`, `contains` and `read`.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `add v` | `ok` | `v` is in it from then on, whether it was before or not |
-//! | `add v` | `ok true` | `v` was not in it, and is from then on |
-//! | `add v` | `ok false`, `fail` with the error `present` | `v` was in it |
-//! | `remove v` | `ok` | `v` is not in it from then on, whether it was before or not |
-//! | `remove v` | `ok true` | `v` was in it, and is not from then on |
-//! | `remove v` | `ok false`, `fail` with the error `absent` or `not-found` | `v` was not in it |
-//! | `add v`, `remove v` | `fail` otherwise | nothing: it did not happen |
-//! | `add v`, `remove v` | `info` | the same as `ok`, from some later time on, or nothing |
-//! | `contains v` | `ok true`, `ok false`, or `ok [v true]`, `ok [v false]` | whether `v` was in it |
-//! | `read` | `ok` with a set, vector or list | exactly these were in it; one that is listed twice makes the answer wrong |
-//! | `contains v`, `read` | `ok nil`, `not-found` | the same as false, or an empty set |
-//! | `contains v`, `read` | `fail`, `info` | nothing: nobody saw an answer |
+//! | `add v` | `ok` | inserts `v` if absent |
+//! | `add v` | `ok true` | inserts `v`, which was absent |
+//! | `add v` | `ok false`; `fail` with the error `present` | `v` was present |
+//! | `remove v` | `ok` | removes `v` if present |
+//! | `remove v` | `ok true` | removes `v`, which was present |
+//! | `remove v` | `ok false`; `fail` with the error `absent` or `not-found` | `v` was absent |
+//! | `add v`, `remove v` | any other `fail` | no effect |
+//! | `add v`, `remove v` | `info` | may take effect at any later time |
+//! | `contains v` | `ok true`, `ok false`, `ok [v true]`, `ok [v false]` | whether `v` was present |
+//! | `read` | `ok` with a set, vector or list | all members; a duplicate is a violation |
+//! | `contains v`, `read` | `ok nil`, `not-found` | false, or the empty set |
+//! | `contains v`, `read` | `fail`, `info` | ignored |
 //!
-//! The initial members are a set, vector or list; none unless given.
+//! The initial value is a set, vector or list, and is empty by default.
 //!
-//! Values are independent of one another unless somebody reads the whole set. In a history without such a read each value is
-//! a part of its own.
-//!
-//! If there are at most 64 values in a history, a state is one word with a bit for each. A set of more values, or one whose history is
-//! not known yet, is a tree.
+//! Without a `read`, values are independent, and each is a partition. The state is a bit mask if the history has at
+//! most 64 distinct values, and a persistent tree otherwise.
 
 use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashSet;
@@ -32,10 +29,10 @@ use crate::model::{Meaning, Model, ModelError};
 use crate::persistent::Entries;
 
 const NAME: &str = "set";
-/// The most values that have bits.
+/// The maximum number of distinct values for a bit mask.
 const BITS: usize = u64::BITS as usize;
 
-/// A value, with its bit in [`Members::Few`]; 0 if it has none.
+/// A value and its bit in [`Members::Few`], or 0 if the state is a tree.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
     value: Value,
@@ -45,21 +42,21 @@ pub struct Member {
 /// A call on a set, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SetCall {
-    /// Whether this is a member from then on.
+    /// Sets the membership of a value.
     Put(Member, bool),
-    /// The same, and before it was the other way round.
+    /// Sets the membership of a value, which must have been the opposite.
     Change(Member, bool),
     Contains(Member, bool),
-    /// These were the members.
+    /// A read of all members.
     Members {
         /// In ascending order.
         values: Vec<Value>,
-        /// Their bits, if they have any and none is listed twice.
+        /// The bit mask, if the state is one and `values` has no duplicates.
         bits: Option<u64>,
     },
 }
 
-/// What is in a set.
+/// The state of a set.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Members {
     /// One bit for each value of the history.
@@ -75,7 +72,7 @@ impl Members {
         }
     }
 
-    /// With a member, or without it.
+    /// Returns the state with `member` inserted or removed.
     fn after(&self, member: &Member, is_in: bool) -> Members {
         match self {
             Members::Few(bits) if is_in => Members::Few(bits | member.bit),
@@ -93,23 +90,25 @@ impl Members {
 #[derive(Clone, Debug, Default)]
 pub struct Set {
     initial: Entries<Value, ()>,
-    /// All values of the history, ascending, if they are few enough to have bits.
+    /// All values of the history in ascending order, if they fit in a bit mask.
     few: Option<Vec<Value>>,
-    /// Whether each value is a part of its own.
+    /// Whether each value is a partition.
     is_split: bool,
-    /// The values that are added more than once; `None`: that is not known. The only addition of any other one changes the set in any case.
+    /// The values that are added more than once; `None` before [`Model::prepared`]. The only `add` of any other value
+    /// always changes the set.
     added_again: Option<FxHashSet<Value>>,
 }
 
 impl Set {
-    /// A set with the initial members of the command line; an error if they are no collection.
+    /// Parses `--initial`, which must be a collection.
     pub fn with_initial(initial: &Value) -> Result<Set, ModelChoiceError> {
         let members = shape::elements(initial)
             .ok_or_else(|| shape::wrong_initial(NAME, "members, such as #{1 2}", initial))?;
         Ok(Set { initial: members.iter().map(|member| (member.clone(), ())).collect(), ..Set::default() })
     }
 
-    /// The values of a history and the initial ones, ascending; `None` if they are too many for bits.
+    /// Returns the initial values and those of the history in ascending order, or `None` if they do not fit in a bit
+    /// mask.
     fn few_values(&self, operations: &[Operation]) -> Option<Vec<Value>> {
         let initial = self.initial.iter().take(BITS + 1).map(|(member, ())| member.clone());
         let mut values: Vec<Value> = initial.collect();
@@ -133,7 +132,7 @@ impl Set {
         Member { value: value.clone(), bit: self.bit(value) }
     }
 
-    /// The members in a state, ascending.
+    /// Returns the members in ascending order.
     fn members<'s>(&'s self, state: &'s Members) -> Vec<&'s Value> {
         match state {
             Members::Few(bits) => {
@@ -144,7 +143,7 @@ impl Set {
         }
     }
 
-    /// An update after which the value is there or not; a failure with the error `unchanged` says that it was so before.
+    /// Interprets an `add` or a `remove`. A failure with the error `unchanged` observes that it was unnecessary.
     fn update(&self, operation: &Operation, is_added: bool, unchanged: &str) -> Meaning<SetCall> {
         let member = self.member(operation.value());
         match operation.completion() {
@@ -206,7 +205,7 @@ impl Set {
     }
 }
 
-/// The values that an operation is about, or that it returned.
+/// Returns the argument of an operation, or the elements that a read returned.
 fn values_of<'h>(operation: &Operation<'h>) -> &'h [Value] {
     match (operation.f(), operation.completion()) {
         ("read", Completion::Ok { value, .. }) => shape::elements(value).unwrap_or_default(),
@@ -215,7 +214,7 @@ fn values_of<'h>(operation: &Operation<'h>) -> &'h [Value] {
     }
 }
 
-/// Whether values are in ascending order, and none is there twice.
+/// Returns whether `values` is strictly ascending.
 fn is_ascending(values: &[Value]) -> bool {
     values.is_sorted_by(|a, b| a < b)
 }
@@ -257,7 +256,7 @@ impl Model for Set {
     }
 
     fn step(&self, state: &Members, call: &SetCall) -> Option<Members> {
-        let is_right = match (call, state) {
+        let is_legal = match (call, state) {
             (SetCall::Put(member, is_in), _) => return Some(state.after(member, *is_in)),
             (SetCall::Change(member, is_in), _) => {
                 return (state.contains(member) != *is_in).then(|| state.after(member, *is_in));
@@ -270,7 +269,7 @@ impl Model for Set {
                     && values.iter().all(|value| members.contains(value))
             }
         };
-        is_right.then(|| state.clone())
+        is_legal.then(|| state.clone())
     }
 
     fn refusal(&self, state: &Members, call: &SetCall) -> String {
@@ -278,7 +277,7 @@ impl Model for Set {
             // Legal in every state.
             SetCall::Put(..) => None,
             SetCall::Change(member, true) => {
-                return format!("added {} as a new one, but it is in the set", member.value);
+                return format!("added {} as a new member, but it is already in the set", member.value);
             }
             SetCall::Change(member, false) => {
                 return format!("removed {}, but it is not in the set", member.value);
@@ -286,7 +285,7 @@ impl Model for Set {
             SetCall::Contains(member, answer) => Some((&member.value, !answer)),
             SetCall::Members { values, .. } => {
                 if let Some(pair) = values.windows(2).find(|pair| pair[0] == pair[1]) {
-                    return format!("read {} twice, but a set has it once", pair[0]);
+                    return format!("read {} twice, but a set has no duplicates", pair[0]);
                 }
                 let members = self.members(state);
                 let extra = values.iter().find(|value| members.binary_search(value).is_err());
@@ -305,7 +304,7 @@ impl Model for Set {
         matches!(call, SetCall::Contains(..) | SetCall::Members { .. })
     }
 
-    /// Its states are the initial one with some of the values that are added, and without some that are removed.
+    /// Every state is a subset of the initial and the added values.
     fn is_finite(&self) -> bool {
         true
     }
@@ -363,7 +362,7 @@ mod tests {
     use crate::model::Model;
     use crate::models::testing::{Answer, Called, Object, Op, Outcome, agrees_with_brute_force, recorded};
 
-    /// A bit for each member.
+    /// A set as a bit mask.
     struct Bits<const READS: bool>;
 
     fn members(state: u32) -> Vec<Value> {
@@ -431,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_and_a_tree_of_members_behave_alike() {
+    fn bit_mask_and_tree_states_agree() {
         let mut rng = Seed(0x5e7).rng();
         let op = |number: u64| {
             let call = Bits::<true>::call(&mut rng, 0);

@@ -1,4 +1,4 @@
-//! What models share in reading operations: errors, completions, and lists in words.
+//! Helpers that models share for interpreting operations and formatting values.
 
 use std::fmt::Write as _;
 
@@ -10,16 +10,16 @@ use crate::model::{Meaning, ModelError};
 /// The error of an operation that found its key absent.
 pub(crate) const NOT_FOUND: &str = "not-found";
 
-/// The most elements of a collection that stand in a description.
-const ELEMENTS_IN_WORDS: usize = 20;
+/// The maximum number of elements that a description shows.
+const MAX_SHOWN_ELEMENTS: usize = 20;
 
-/// The error about an initial value that `model` cannot have.
+/// Returns the error for an initial value that does not suit `model`.
 pub(crate) fn wrong_initial(model: &str, expected: &str, found: &Value) -> ModelChoiceError {
     let (model, expected) = (model.to_owned(), expected.to_owned());
     ModelChoiceError::WrongInitial { model, expected, found: found.to_string() }
 }
 
-/// The error about a function that `model` does not know.
+/// Returns the error for a function that `model` does not support.
 pub(crate) fn unknown_function(model: &str, operation: &Operation, known: &str) -> ModelError {
     ModelError::UnknownFunction {
         event: operation.invoke_index(),
@@ -29,15 +29,15 @@ pub(crate) fn unknown_function(model: &str, operation: &Operation, known: &str) 
     }
 }
 
-/// The error about an argument of the wrong shape.
+/// Returns the error for an argument of the wrong shape.
 pub(crate) fn wrong_argument(model: &str, operation: &Operation, expected: &str) -> ModelError {
     wrong(model, operation, operation.invoke_index(), expected, operation.value())
 }
 
-/// The error about a result of the wrong shape.
+/// Returns the error for a result of the wrong shape.
 pub(crate) fn wrong_result(model: &str, operation: &Operation, expected: &str, found: &Value) -> ModelError {
     let event = operation.completion().index().unwrap_or(operation.invoke_index());
-    wrong(model, operation, event, &format!("as its result {expected}"), found)
+    wrong(model, operation, event, &format!("{expected} as the result"), found)
 }
 
 /// Returns the error for a further field of the wrong shape.
@@ -88,7 +88,7 @@ fn wrong(model: &str, operation: &Operation, event: u64, expected: &str, found: 
     }
 }
 
-/// What an operation means that changes something and returns nothing of interest.
+/// Interprets an update whose result carries no information.
 pub(crate) fn of_update<C>(completion: Completion, call: C) -> Meaning<C> {
     match completion {
         Completion::Ok { .. } => Meaning::Completed(call),
@@ -97,17 +97,17 @@ pub(crate) fn of_update<C>(completion: Completion, call: C) -> Meaning<C> {
     }
 }
 
-/// Whether an error is the string, keyword or symbol `text`.
+/// Returns whether `error` is the string, keyword or symbol `text`.
 pub(crate) fn is_text(error: Option<&Value>, text: &str) -> bool {
     error.and_then(Value::as_text) == Some(text)
 }
 
-/// Who calls, for models that know it: what stands under `:client` of the argument, or the process.
+/// Returns the client of an operation: the `:client` field of its argument, or else its process.
 pub(crate) fn caller(operation: &Operation) -> Value {
     operation.value().get("client").cloned().unwrap_or_else(|| process(operation))
 }
 
-/// The process as a value: models then share one kind of map.
+/// Returns the operation's process as a value.
 pub(crate) fn process(operation: &Operation) -> Value {
     match operation.process() {
         Process::Client(number) => Value::Int(i64::try_from(*number).unwrap_or(i64::MAX)),
@@ -115,7 +115,7 @@ pub(crate) fn process(operation: &Operation) -> Value {
     }
 }
 
-/// The elements of a collection that is not a map; none of nil.
+/// Returns the elements of a vector, list or set. Nil is empty.
 pub(crate) fn elements(value: &Value) -> Option<&[Value]> {
     match value {
         Value::Nil => Some(&[]),
@@ -124,22 +124,22 @@ pub(crate) fn elements(value: &Value) -> Option<&[Value]> {
     }
 }
 
-/// `[1 2 3]`, or of a long list the start, and how many more there are.
+/// Formats values as `[1 2 3]`, truncating long lists.
 pub(crate) fn list_in_words(values: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     let (mut words, mut length) = (String::new(), 0);
     for value in values {
-        if length < ELEMENTS_IN_WORDS {
+        if length < MAX_SHOWN_ELEMENTS {
             let _ = write!(words, "{}{value}", if length > 0 { " " } else { "" });
         }
         length += 1;
     }
-    match length.saturating_sub(ELEMENTS_IN_WORDS) {
+    match length.saturating_sub(MAX_SHOWN_ELEMENTS) {
         0 => format!("[{words}]"),
         more => format!("[{words} … and {more} more]"),
     }
 }
 
-/// The name of a part of an object which itself stands under an independent key or not.
+/// Returns the name of the partition `part` within the independent key `key`.
 pub(crate) fn part_within(key: Option<&Value>, part: Option<Value>) -> Option<Value> {
     match (key, part) {
         (Some(key), Some(part)) => Some(Value::vector(vec![key.clone(), part])),

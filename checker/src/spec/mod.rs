@@ -113,10 +113,10 @@ fn other_checkers<'a>(history: &History, spec: &CheckSpec) -> CheckConfig<'a> {
     let config =
         if spec.allow_vacuous { CheckConfig::default() } else { CheckConfig::default().with(Statistics) };
     let Some(run) = &spec.run else {
-        return config.with_checkers_of_harness(history).with_availability(spec.availability.into());
+        return config.with_recorded_run_checkers(history).with_availability(spec.availability.into());
     };
-    let config = config.with_harness_checkers(history, run.has_faults).that_can_tell(history);
-    let config = if run.is_black_box { config.of_black_boxes() } else { config }
+    let config = config.with_harness_checkers(history, run.has_faults).retain_applicable(history);
+    let config = if run.is_black_box { config.black_box() } else { config }
         .with_availability(spec.availability.into());
     let coverage =
         FaultCoverage { planned: run.planned_faults.clone(), required: run.required_faults.clone() };

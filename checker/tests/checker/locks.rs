@@ -1,4 +1,4 @@
-//! The checker `locks-exclude`: hand-made histories, and random ones of a lock that is right or not, compared with the definition.
+//! Tests `locks-exclude` on handwritten histories, and on random ones against a naive oracle.
 
 use labrys_checker::invariants::LocksExclude;
 use labrys_checker::verdict::Validity::{self, Invalid, Valid};
@@ -10,7 +10,7 @@ use rand::Rng as _;
 
 const TTL_MS: u64 = 1000;
 
-/// An operation from one millisecond to another, on the lock or with this token.
+/// An operation with times in milliseconds, and its token.
 #[derive(Clone, Copy, Debug)]
 struct Op {
     process: u64,
@@ -29,7 +29,7 @@ fn release(from_ms: u64, to_ms: u64, token: i64, end: EventKind) -> Op {
     Op { process: 9, f: "release", from_ms, to_ms, token, end }
 }
 
-/// The history of these operations, and of a clock that a fault changes at some moment.
+/// Builds a history of these operations, with a clock fault at `clock_ms`.
 fn history(ops: &[Op], clock_ms: Option<u64>) -> History {
     let mut events: Vec<(u64, Event)> = Vec::new();
     for op in ops {
@@ -57,7 +57,7 @@ fn checked(ops: &[Op]) -> Validity {
 
 #[test]
 fn a_lock_that_two_processes_get_is_a_violation_until_its_time_is_over() {
-    // Clocks may drift by one per cent: the promise holds for 990 ms after the invocation.
+    // With 1 % clock drift, the lock is guaranteed until 990 ms after the invocation.
     let second = |from_ms, to_ms| [acquire(0, 0, 10, 1), acquire(1, from_ms, to_ms, 2)];
     assert_eq!(checked(&second(20, 989)), Invalid);
     assert_eq!(checked(&second(20, 990)), Valid);
@@ -88,7 +88,7 @@ fn the_evidence_has_both_acquisitions_and_the_model_of_locks_brings_the_checker(
     assert_eq!(labrys_checker::spec::checker_names(&spec).unwrap(), ["linearizable", "locks-exclude"]);
 }
 
-/// A lock that processes acquire and release at single moments. It lasts `lasts` thousandths of its time.
+/// Simulates a linearizable lock that expires after `lasts` thousandths of its TTL.
 fn random_history(rng: &mut Rng, lasts: u64) -> Vec<Op> {
     let mut moments: Vec<u64> = (0..rng.random_range(2..20)).map(|_| rng.random_range(5..4000)).collect();
     moments.sort_unstable();
@@ -110,7 +110,7 @@ fn random_history(rng: &mut Rng, lasts: u64) -> Vec<Op> {
     ops
 }
 
-/// The definition, word by word.
+/// A direct implementation of the definition.
 fn is_held_twice(ops: &[Op]) -> bool {
     let acquired = || ops.iter().filter(|op| op.f == "acquire" && op.end == EventKind::Ok);
     let is_released_by =

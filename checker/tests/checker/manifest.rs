@@ -1,7 +1,7 @@
-//! Recorded histories with known verdicts: `shared/histories/MANIFEST.tsv`, beside the checkout or above it.
+//! Checks the external corpus, `../shared/histories/MANIFEST.tsv`, which is not part of this repository.
 //!
-//! The rows are other people's verdicts on other people's systems. A row that disagrees means that the checker is wrong until
-//! shown otherwise, by hand.
+//! Its verdicts come from other checkers. If one differs, assume that Labrys is wrong until the history has been
+//! checked by hand.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use labrys_history::{ReadOptions, Value, read_history, read_value};
 use crate::support::brute_force::{Timed, is_linearizable_by};
 use crate::support::proofs;
 
-/// A line of the manifest that is about linearizability.
+/// A row of the manifest for a linearizability check.
 struct Row {
     file: PathBuf,
     model: String,
@@ -47,7 +47,7 @@ fn rows(directory: &Path) -> Vec<Row> {
     rows.collect()
 }
 
-/// A field of a table without the quotes that it may stand in, as in CSV.
+/// Removes CSV quoting from a field.
 fn unquoted(field: &str) -> String {
     match field.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(quoted) => quoted.replace("\"\"", "\""),
@@ -96,8 +96,7 @@ fn every_row_of_the_manifest_about_linearizability_has_its_verdict() {
     assert!(wrong.is_empty(), "{} of {} rows: {}", wrong.len(), rows.len(), wrong.join("\n"));
 }
 
-/// What an object of the manifest does, read from the words of the evidence: no code of the models is in it. The state is what
-/// the object holds, in words.
+/// Steps an object by parsing the call's description in the evidence, independently of the models. States are strings.
 fn step(state: String, call: &str) -> Option<String> {
     let held = |is_it: bool| is_it.then(|| state.clone());
     let words: Vec<&str> = call.split(' ').collect();
@@ -113,7 +112,7 @@ fn step(state: String, call: &str) -> Option<String> {
     }
 }
 
-/// The same for the texts of `kv`: `get "0" → "x 0 1 y"`.
+/// Like [`step`], for the strings of `kv`: `get "0" → "x 0 1 y"`.
 fn text_step(state: &str, call: &str) -> Option<String> {
     let quoted: Vec<&str> = call.split('"').collect();
     match quoted[..] {
@@ -156,7 +155,7 @@ fn every_invalid_row_has_a_minimal_counterexample_that_brute_force_confirms() {
     }
     assert!(["cas-register", "kv", "mutex"].iter().all(|&model| models.contains(model)), "{models:?}");
     assert!(sizes.len() > 40, "{sizes:?}");
-    // On registers a person can take in what is left of a history of a hundred operations.
+    // Counterexamples for registers must be small enough to read.
     sizes.sort_unstable();
     assert!(sizes[sizes.len() / 2] <= 6, "{sizes:?}");
 }

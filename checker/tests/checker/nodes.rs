@@ -163,7 +163,7 @@ fn an_event_that_breaks_the_convention_is_an_error_and_no_violation() {
     let error = check(&history, &CheckConfig::default().with(ONE_LEADER_PER_TERM)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "event 1: leader of observer wants {node: string, term: integer}, but has {\"node\" \"n2\", \"term\" \"two\"}"
+        "event 1: `leader` of observer: expected {node: string, term: integer}, found {\"node\" \"n2\", \"term\" \"two\"}"
     );
 }
 

@@ -1,4 +1,4 @@
-//! What the register models take the operations of a history for.
+//! Tests how the register models interpret operations.
 
 use labrys_checker::linearizable::Initial;
 use labrys_checker::models::{PRECONDITION_FAILED, Register, RegisterCall};
@@ -9,14 +9,14 @@ use labrys_history::{Event, History, Value};
 
 use crate::support::mini;
 
-/// What the only operation of a history means to a register with compare-and-set.
+/// Interprets the only operation of a history with `cas-register`.
 fn meaning(history: &History) -> Result<Meaning<RegisterCall>, ModelError> {
     let operations = history.operations();
     assert_eq!(operations.len(), 1, "{history:?}");
     Register::with_cas(Value::Nil).meaning(&operations[0])
 }
 
-/// The same history, but its second event is made by `changed`.
+/// Parses a history and applies `changed` to its second event.
 fn with_completion(text: &str, changed: impl FnOnce(Event) -> Event) -> History {
     let mut events = mini::history(text).into_events();
     let completion = changed(events.remove(1));
@@ -67,11 +67,11 @@ fn an_operation_that_the_model_does_not_know_is_named_with_its_event() {
     let history = mini::history("0 inv w1; 0 ok; 0 inv enqueue; 0 ok");
     assert_eq!(
         error_of(&history, "cas-register"),
-        "event 2: the model cas-register has no function \"enqueue\"; it knows read, write, cas"
+        "event 2: the model cas-register has no function \"enqueue\"; it supports read, write, cas"
     );
     assert_eq!(
         error_of(&mini::history("0 inv c1>2; 0 ok"), "register"),
-        "event 0: the model register has no function \"cas\"; it knows read, write"
+        "event 0: the model register has no function \"cas\"; it supports read, write"
     );
 }
 
@@ -80,7 +80,7 @@ fn a_cas_without_a_pair_is_named_with_what_it_has() {
     let history = mini::history("0 inv w1; 0 ok; 0 inv cas; 0 ok");
     assert_eq!(
         error_of(&history, "cas-register"),
-        "event 2: cas of the model cas-register wants a pair [expected new], but has nil"
+        "event 2: `cas` of the model cas-register: expected a pair [expected new], found nil"
     );
 }
 
@@ -94,7 +94,7 @@ fn a_read_of_nil_is_an_observation() {
 }
 
 #[test]
-fn what_a_failed_write_tried_to_write_was_not_there_before() {
+fn the_value_of_a_failed_write_is_not_taken_for_the_initial_value() {
     let verdict = |text: &str| {
         let config = CheckConfig::linearizable("register", Initial::Inferred).expect("a register");
         check(&mini::history(text), &config).expect("a verdict")
@@ -107,7 +107,7 @@ fn what_a_failed_write_tried_to_write_was_not_there_before() {
 }
 
 #[test]
-fn what_a_failed_append_tried_to_append_was_not_there_before() {
+fn the_element_of_a_failed_append_is_not_taken_for_an_initial_one() {
     let validity = |text: &str| {
         let config = CheckConfig::linearizable("list", Initial::Inferred).expect("a list");
         check(&mini::history(text), &config).expect("a verdict").validity

@@ -1,5 +1,5 @@
-//! What happens to histories on their way: coarse clocks, clocks that are set, clients with names, joined logs, other formats. None of it
-//! changes a verdict, which brute force knows.
+//! Coarse or stepped clocks, named clients, concatenated logs and other formats must not change a verdict. Brute force
+//! gives the expected one.
 
 use std::fmt::Write as _;
 
@@ -25,7 +25,7 @@ struct Recorded {
 }
 
 impl Recorded {
-    /// Function and value in EDN.
+    /// Returns the function and the value as EDN.
     fn words(&self) -> (&'static str, String) {
         match self.call {
             Call::Read(value) if self.kind == "ok" => ("read", value.to_string()),
@@ -38,7 +38,7 @@ impl Recorded {
     }
 }
 
-/// A random history: its events in the order in which they happened, and whether it is linearizable.
+/// Returns the events of a random history in true order, and whether it is linearizable.
 fn recorded(rng: &mut Rng) -> (Vec<Recorded>, bool) {
     let shape = Shape {
         operations: rng.random_range(3..=8),
@@ -53,7 +53,7 @@ fn recorded(rng: &mut Rng) -> (Vec<Recorded>, bool) {
     for _ in 0..rng.random_range(0..3) {
         generate::spoil(&mut ops, shape.values, rng);
     }
-    // Every end gets a moment of its own.
+    // Give every invocation and completion a distinct time.
     let given_up: Vec<u64> = ops.iter().map(|op| op.invoked + rng.random_range(1..200)).collect();
     let mut ends: Vec<(u64, bool, usize)> = Vec::new();
     for (position, op) in ops.iter().enumerate() {
@@ -72,7 +72,7 @@ fn recorded(rng: &mut Rng) -> (Vec<Recorded>, bool) {
         })
         .collect();
     let is_valid = is_linearizable(&ranked.iter().map(Timed::of).collect::<Vec<_>>(), 0);
-    // A client does one thing after the other.
+    // Each client has one operation in flight at a time.
     let mut free_from: Vec<u64> = Vec::new();
     let mut client_of = vec![0; ops.len()];
     for (rank, &(_, _, position)) in ends.iter().enumerate().filter(|(_, (_, is_end, _))| !is_end) {
@@ -98,7 +98,7 @@ fn recorded(rng: &mut Rng) -> (Vec<Recorded>, bool) {
     (events.collect(), is_valid)
 }
 
-/// The events as a file of another program.
+/// Formats the events as a Jepsen history.
 fn edn(events: &[Recorded], name: impl Fn(usize) -> String) -> String {
     let mut text = String::new();
     for event in events {
@@ -114,7 +114,7 @@ fn edn(events: &[Recorded], name: impl Fn(usize) -> String) -> String {
     text
 }
 
-/// What may happen to the clock of a file whose lines are in order.
+/// Distorts the timestamps, but keeps the order of the lines.
 fn disturb(events: &mut [Recorded], rng: &mut Rng) {
     let from = rng.random_range(0..events.len());
     let tick = [MS, 10 * MS, 100 * MS][rng.random_range(0..3)];
@@ -156,7 +156,7 @@ fn a_disturbed_clock_named_clients_and_other_formats_change_no_verdict() {
             _ => client.to_string(),
         };
         let text = edn(&events, name);
-        // One client after the other, and a clock that was set: whether the lines are in order is for a person to say.
+        // With concatenated logs and a stepped clock, the user must choose the order.
         let order_by = Some(OrderBy::Record);
         let options = ReadOptions { order_by, ..ReadOptions::default() };
         let asked = read_bytes(text.as_bytes(), "h.edn", &options).unwrap().history;

@@ -1,17 +1,16 @@
-//! What must hold for any bytes that a reader is given. The fuzz target calls these functions, and so does an ordinary test
-//! of `labrys-history`, with the committed corpus, for CI has no nightly compiler.
+//! Properties that the readers must satisfy for any input. Both the fuzz target and an ordinary test over the committed
+//! corpus call these functions, so CI needs no nightly compiler.
 
 use labrys_history::{
     Event, EventKind, Format, History, OrderBy, Process, ReadError, ReadOptions, Value, WriteError,
     read_bytes, read_value, write_history,
 };
 
-/// Does with an input what its directory of the corpus is for: reads it in the format of that name, finds out its format (`detect`), or reads one
-/// value (`edn-value`).
+/// Checks an input from the corpus directory `directory`: a format's name, `detect`, or `edn-value`.
 ///
 /// # Panics
 ///
-/// If there is no such format, or if something that must hold does not.
+/// Panics if the directory is unknown or a property is violated.
 pub fn run(directory: &str, text: &[u8]) {
     match directory {
         "detect" => check(None, text),
@@ -20,12 +19,12 @@ pub fn run(directory: &str, text: &[u8]) {
     }
 }
 
-/// Reads `text`. What is accepted must keep the invariants, and must be the same when it is written and read again, in every
-/// format; what is refused must say where in the file,
+/// Reads `text`. An accepted history must satisfy the invariants and round-trip through every format. An error must
+/// have a position in the file.
 ///
 /// # Panics
 ///
-/// If one of these does not hold.
+/// Panics if a property is violated.
 pub fn check(format: Option<Format>, text: &[u8]) {
     let asked = [None, Some(OrderBy::Record), Some(OrderBy::Time)]
         .into_iter()
@@ -66,7 +65,7 @@ fn check_refused(error: &ReadError, format: Option<Format>, text: &[u8]) {
     }
 }
 
-/// What was read is a history, and is the same after each of our formats.
+/// Asserts that a history is valid and round-trips through every writable format.
 fn check_accepted(history: &History) {
     let again = History::new(history.events().to_vec());
     let again = again.as_ref().map(History::events);
@@ -76,8 +75,8 @@ fn check_accepted(history: &History) {
         let mut text = Vec::new();
         match write_history(&mut text, history, format) {
             Ok(_) => {}
-            // Go has no numbers so great.
-            Err(WriteError::CannotSay { format: Format::Porcupine, .. }) => continue,
+            // The number does not fit in Go's `int64`.
+            Err(WriteError::Unrepresentable { format: Format::Porcupine, .. }) => continue,
             Err(error) => panic!("{format}: memory takes everything: {error}"),
         }
         let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
@@ -96,7 +95,7 @@ pub fn as_run(history: &History) -> Option<History> {
     (index < u64::MAX).then(|| History::from_validated(events))
 }
 
-/// What of `history` the format can say: Porcupine has clients only, and EDN names micro-operations by keywords.
+/// Returns the events that `format` preserves: Porcupine has only clients, and EDN uses keywords for micro-operations.
 #[must_use]
 pub fn said_by(format: Format, history: &History) -> History {
     let mut events = history.events().to_vec();
@@ -109,11 +108,11 @@ pub fn said_by(format: Format, history: &History) -> History {
     History::from_validated(events)
 }
 
-/// Reads `text` as an EDN value; what was read must be the same when it is printed and read again.
+/// Reads `text` as an EDN value, and asserts that an accepted value round-trips.
 ///
 /// # Panics
 ///
-/// If it is not.
+/// Panics if it does not.
 pub fn check_value(text: &[u8]) {
     let Ok(text) = std::str::from_utf8(text) else { return };
     if let Ok(value) = read_value(text) {

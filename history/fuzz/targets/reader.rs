@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-/// The directory of the corpus to which the inputs belong.
+/// The corpus directory of the inputs.
 static DIRECTORY: LazyLock<String> =
     LazyLock::new(|| std::env::var("CORPUS").expect("CORPUS is the name of a directory in corpus/"));
 

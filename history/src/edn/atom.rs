@@ -1,8 +1,8 @@
-//! The words of EDN: what they are made of, and which value one is.
+//! EDN tokens: numbers, symbols, keywords and tags.
 
 use crate::Value;
 
-/// Whether a byte can be inside a keyword, symbol or number. (All of UTF-8 beyond ASCII can.)
+/// Returns whether a byte can occur in a keyword, symbol or number. All non-ASCII bytes can.
 pub(super) const fn is_word(byte: u8) -> bool {
     !matches!(
         byte,
@@ -25,13 +25,13 @@ pub(super) const fn is_word(byte: u8) -> bool {
     )
 }
 
-/// Whether a byte separates words; EDN counts commas as blanks.
+/// Returns whether a byte is whitespace, which in EDN includes the comma.
 pub(super) const fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\n' | b',' | b'\t' | b'\r' | 0x0b | 0x0c)
 }
 
-/// The integer with which `text` begins, and its length in bytes, if it is a word of at most 18 digits without a leading zero. Most words of a
-/// history are; [`atom`] reads them too, but more slowly.
+/// Parses a leading integer of at most 18 digits without a leading zero, and returns it with its length in bytes. This
+/// is the fast path of [`atom`].
 pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
     let (mut number, mut length) = (0, 0);
     for digit in text.iter().take(18).take_while(|byte| byte.is_ascii_digit()) {
@@ -42,7 +42,7 @@ pub(super) fn plain_integer(text: &[u8]) -> Option<(i64, usize)> {
     (is_whole && (length == 1 || (length > 1 && text[0] != b'0'))).then_some((number, length))
 }
 
-/// The value of a word that is neither keyword nor tag, or what was expected instead.
+/// Parses a token that is neither a keyword nor a tag. The error says what was expected.
 pub(super) fn atom(word: &str) -> Result<Value, &'static str> {
     match word {
         "nil" => return Ok(Value::Nil),
@@ -73,8 +73,8 @@ fn number(word: &str) -> Result<Value, &'static str> {
     word.parse().map(Value::Float).map_err(|_| "expected a number")
 }
 
-/// Ratios (`1/2`), decimals (`1.5M`) and radix integers (`0x1f`, `36rZ`): numbers of Clojure's for which [`Value`] has no
-/// variant. `magnitude` begins with a digit.
+/// Recognizes Clojure's ratios (`1/2`), decimals (`1.5M`) and radix integers (`0x1f`, `36rZ`), which [`Value`] cannot
+/// represent. `magnitude` must start with a digit.
 fn is_clojure_number(magnitude: &str) -> bool {
     let all_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let all_alphanumeric =
@@ -93,17 +93,17 @@ fn is_clojure_number(magnitude: &str) -> bool {
     }
 }
 
-/// Whether `name` can be written as a keyword, and read again as the same.
+/// Returns whether `name` round-trips as a keyword.
 pub(crate) fn is_keyword(name: &str) -> bool {
     !name.is_empty() && !name.starts_with(':') && is_plain(name)
 }
 
-/// Whether `name` can be written as a symbol, and read again as the same.
+/// Returns whether `name` round-trips as a symbol.
 pub(super) fn is_symbol(name: &str) -> bool {
     is_plain(name) && matches!(atom(name), Ok(Value::Symbol(_)))
 }
 
-/// Whether `name` can be written as a tag, and read again as the same. Our own tags mean something else.
+/// Returns whether `name` round-trips as a tag. Labrys's own tags do not.
 pub(super) fn is_tag(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphabetic())
         && is_plain(name)

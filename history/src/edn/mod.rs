@@ -1,16 +1,15 @@
-//! EDN, the notation of Jepsen, Knossos and Elle: values, and histories of operation maps.
+//! EDN, the notation of Jepsen, Knossos and Elle: <https://github.com/edn-format/edn>.
 //!
-//! Own code, because no library keeps the place of an error *and* tagged literals *and* the speed that millions of
-//! operations need. The specification is <https://github.com/edn-format/edn>; the reader takes the following of what
-//! Clojure's printer adds to it: ratios, decimals (`1.5M`) and radix integers (kept as symbols of the same text),
-//! namespace maps (`#:a{:b 1}`), `##Inf`, `##-Inf`, `##NaN`. It refuses regular expressions, metadata, quotes and
-//! unreadable objects (`#<…>`).
+//! The parser is handwritten, because no library offers error positions, tagged literals and enough speed for millions
+//! of operations. It also accepts these extensions of Clojure's printer: ratios, decimals (`1.5M`) and radix integers,
+//! all kept as symbols; namespaced maps (`#:a{:b 1}`); `##Inf`, `##-Inf` and `##NaN`. It rejects regular expressions,
+//! metadata, quotes and unreadable objects (`#<…>`).
 //!
-//! What EDN cannot say is written with tags of our own, so that any [`Value`](crate::Value) can be read back: a keyword or
-//! symbol with blanks in its name as `#labrys/keyword "a b"` or `#labrys/symbol "a b"`, a tag that is not a symbol as
-//! `#labrys/tagged ["a b" value]`. Lost are only the payload of a NaN and a suffix `N` that is not needed.
+//! Values that EDN cannot express use Labrys's own tags, so that every [`Value`](crate::Value) round-trips:
+//! `#labrys/keyword "a b"`, `#labrys/symbol "a b"` and `#labrys/tagged ["a b" value]`. Only NaN payloads and redundant
+//! `N` suffixes are lost.
 //!
-//! Linear in the length of the text; recursion is bounded by [`MAX_DEPTH`](crate::MAX_DEPTH).
+//! O(length of the text). Recursion is bounded by [`MAX_DEPTH`](crate::MAX_DEPTH).
 
 mod atom;
 mod operations;
@@ -33,7 +32,7 @@ mod tag {
 
 /// Fields of ours in operation maps.
 mod field {
-    /// The fields extra that cannot be fields of an EDN operation: `[["name" value] …]`.
+    /// The extra fields whose names are not valid keys of an operation map: `[["name" value] …]`.
     pub(super) const EXTRA: &str = "labrys/extra";
     /// `true` if the value is `[key value]`.
     pub(super) const INDEPENDENT: &str = "labrys/independent";

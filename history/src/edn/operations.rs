@@ -1,4 +1,4 @@
-//! A history in EDN: operation maps in a vector, in a list, or one after the other.
+//! Reads a history in EDN: operation maps in a vector, in a list, or concatenated.
 
 use memchr::memchr;
 
@@ -12,11 +12,11 @@ use crate::parts::{Part, probable_starts, read_items};
 use crate::times::{self, Time};
 use crate::{EventKind, MAX_DEPTH, Process, Text, Value};
 
-/// The depth for `:value`, which may be a pair of a key and a value of the greatest depth each.
+/// The depth limit for `:value`, which may be a `[key value]` pair of maximally nested values.
 const VALUE_DEPTH: usize = MAX_DEPTH + 1;
 
-/// The operations of `text` from `offset` on, each with the place where it begins, up to the first error. Several threads read a long text, in parts
-/// of about `part_bytes`.
+/// Returns the operations of `text` from `offset`, with their byte offsets, up to the first error. A long text is read
+/// in parallel, in parts of about `part_bytes`.
 pub(crate) fn read_operations(
     text: &str,
     offset: usize,
@@ -26,7 +26,7 @@ pub(crate) fn read_operations(
     let starts = match first.find_next() {
         Ok(Some(start)) => {
             let operation = &text.as_bytes()[start..];
-            // Up to the end of the name of its first field.
+            // The marker is the start of the first operation, up to the end of its first key.
             let length = memchr(b' ', operation).unwrap_or(operation.len());
             probable_starts(text.as_bytes(), start, part_bytes, &operation[..length])
         }
@@ -40,23 +40,23 @@ pub(crate) fn read_operations(
     })
 }
 
-/// Reads the operations of a text one by one.
+/// A sequential reader of operations.
 struct Operations<'a> {
     parser: Parser<'a>,
     names: Names,
     frame: Frame,
 }
 
-/// What is around the operations.
+/// The collection around the operations.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Frame {
-    /// Nothing has been read.
+    /// Not determined yet.
     Unknown,
-    /// Nothing: they stand one after the other.
+    /// None: the operations are concatenated.
     Stream,
-    /// A collection that this byte will end.
+    /// A collection with this closing bracket.
     Collection(u8),
-    /// The collection is over.
+    /// The collection has been closed.
     Ended,
 }
 
@@ -65,7 +65,7 @@ impl<'a> Operations<'a> {
         Operations { parser: Parser::new(text, offset), names: Names::default(), frame }
     }
 
-    /// Goes to the next operation, if there is one, and returns the place where it begins.
+    /// Advances to the next operation and returns its offset, if there is one.
     fn find_next(&mut self) -> Result<Option<usize>, Diagnostic> {
         if self.frame == Frame::Unknown {
             self.frame = match self.parser.peek_or_end(MAX_DEPTH)? {
@@ -96,7 +96,7 @@ impl<'a> Operations<'a> {
         }
     }
 
-    /// An operation map, perhaps with the tag of its record type, which says nothing.
+    /// Parses an operation map, and ignores the tag of its record type.
     fn operation(&mut self) -> Result<ForeignEvent, Diagnostic> {
         self.parser.take_reached_bottom();
         self.parser.tag();
@@ -128,7 +128,7 @@ impl<'a> Operations<'a> {
         if let Some(position) = FIELDS.iter().position(|field| *field == name) {
             let bit = 1 << position;
             if *seen & bit != 0 {
-                return Err(error(start, "a field that stands twice; expected each field once"));
+                return Err(error(start, "a duplicate field; expected each field once"));
             }
             *seen |= bit;
         }
@@ -168,7 +168,7 @@ impl<'a> Operations<'a> {
         Ok(match value.as_text() {
             _ if value.is_nil() => None,
             Some(name) => Some(self.names.intern(name)),
-            // Jepsen leaves `:f` to the user: anything is a name.
+            // Jepsen allows any value as `:f`.
             None => Some(self.names.intern(&value.to_string())),
         })
     }
@@ -188,7 +188,7 @@ impl<'a> Operations<'a> {
         Time::of(&value).ok_or_else(|| error(start, format!("expected {}", times::EXPECTED)))
     }
 
-    /// An integer; nothing for nil and for negative ones, which Jepsen writes for "not known".
+    /// Parses an integer. Nil and negative numbers, Jepsen's "unknown", become `None`.
     fn integer(&mut self, expected: &str) -> Result<Option<u64>, Diagnostic> {
         let (start, value) = self.parser.value_and_start()?;
         match &value {
@@ -198,7 +198,7 @@ impl<'a> Operations<'a> {
         }
     }
 
-    /// `[["name" value] …]`.
+    /// Parses `[["name" value] …]`.
     fn escaped_extra(&mut self, event: &mut ForeignEvent) -> Result<(), Diagnostic> {
         self.parser.expect(b'[', MAX_DEPTH)?;
         while self.parser.peek(MAX_DEPTH)? != b']' {
@@ -213,16 +213,17 @@ impl<'a> Operations<'a> {
     }
 }
 
-/// An error at a place that the parser has left. It is made only where there is one: texts for each field would take most of the time.
+/// Returns an error at an earlier offset. Call it only on failure: formatting a message for every field would dominate
+/// parsing.
 fn error(offset: usize, message: impl Into<String>) -> Diagnostic {
     Diagnostic { offset, message: message.into() }
 }
 
-/// The fields of an operation that are not extra.
+/// The standard fields of an operation.
 const FIELDS: [&str; 10] =
     ["type", "f", "process", "index", "time", "value", "error", "key", field::INDEPENDENT, field::EXTRA];
 
-/// Whether `name` is the name of a field with a meaning.
+/// Returns whether `name` is a standard field.
 pub(super) fn is_field(name: &str) -> bool {
     FIELDS.contains(&name)
 }
@@ -231,19 +232,19 @@ pub(super) fn is_field(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// All that is read of a text in parts of about so many bytes.
+    /// Reads a text in parts of about `part_bytes`, and formats the result.
     fn read(text: &str, part_bytes: usize) -> String {
         format!("{:?}", read_operations(text, 0, part_bytes).collect::<Vec<_>>())
     }
 
     #[test]
     fn a_text_in_parts_has_the_same_operations_and_errors_as_in_one() {
-        // Not every place where an operation seems to begin is one.
+        // Some guessed starts of operations are wrong.
         let operations = "{:index 0 :type :invoke}\n{:index 1 :value [{:index 2 :type :ok}]}\n{:index 3 :f :read}\n#_\n{:index 4}\n\
                           ; {:index 5}\n{:index 6 :error \"\n{:index 7}\"}\n{:index 8}";
         for (open, close) in [("", ""), ("[", "]"), ("; a list\n(", ")"), ("#_ 1 [", "] #_ 2"), ("[", "")] {
             let text = format!("{open}{operations}{close}");
-            // Without one byte each, most of these have a mistake somewhere.
+            // Deleting one byte makes most of these malformed.
             let damaged = (0..text.len()).map(|place| [&text[..place], &text[place + 1..]].concat());
             for text in damaged.chain([text.clone()]) {
                 let whole = read(&text, text.len());

@@ -1,4 +1,4 @@
-//! A reader of EDN values from text.
+//! The parser of EDN values.
 
 use memchr::{memchr, memchr2};
 use rustc_hash::FxHashMap;
@@ -10,18 +10,19 @@ use crate::{Items, MAX_DEPTH, Text, Value};
 
 type Parsed<T> = Result<T, Diagnostic>;
 
-/// So many micro-operations are remembered: those of some hundred transactions, which fit the processor's cache.
-const MOST_RECENT_STEPS: usize = 1 << 11;
+/// The size of the micro-operation cache: a few hundred transactions, which fit in the CPU cache.
+const STEP_CACHE_SIZE: usize = 1 << 11;
 
-/// Reads one value after the other.
+/// A recursive-descent parser.
 pub(crate) struct Parser<'a> {
     text: &'a str,
     offset: usize,
-    /// Whether a value has used all the depth that it was given.
+    /// Whether a value has reached its depth limit.
     reached_bottom: bool,
-    /// The elements of the sequences that are being read, those of an inner one behind those of the outer ones.
+    /// A stack of the elements of all open sequences.
     elements: Vec<Value>,
-    /// Micro-operations such as `[:append 3 7]`, by their texts. Half of those in a history repeat a recent one, and share its memory.
+    /// Recent micro-operations such as `[:append 3 7]`, by their text. About half of all micro-operations repeat a
+    /// recent one and share its allocation.
     recent_steps: FxHashMap<&'a str, Items<Value>>,
 }
 
@@ -36,17 +37,17 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Bytes from the start of the text to what comes next.
+    /// Returns the current byte offset.
     pub(crate) fn offset(&self) -> usize {
         self.offset
     }
 
-    /// Whether a value read since the last call of this was as deep as it was allowed to be.
+    /// Returns whether a value has reached its depth limit since the last call.
     pub(super) fn take_reached_bottom(&mut self) -> bool {
         std::mem::take(&mut self.reached_bottom)
     }
 
-    /// The next value, nested at most `depth` deep.
+    /// Parses a value that is nested at most `depth` deep.
     pub(crate) fn value(&mut self, depth: usize) -> Parsed<Value> {
         match self.peek(depth)? {
             b'[' => self.vector(depth).map(Value::Vector),
@@ -60,18 +61,18 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The next value, and where it begins.
+    /// Parses a value, and returns it with its offset.
     pub(crate) fn value_and_start(&mut self) -> Parsed<(usize, Value)> {
         self.peek(MAX_DEPTH)?;
         let start = self.offset;
         Ok((start, self.value(MAX_DEPTH)?))
     }
 
-    /// The next byte that is neither blank nor comment nor discarded; an error at the end of the text.
+    /// Skips whitespace, comments and discarded forms, and returns the next byte. Fails at the end of the text.
     #[inline]
     pub(crate) fn peek(&mut self, depth: usize) -> Parsed<u8> {
         let bytes = self.text.as_bytes();
-        // Mostly it is here, or behind one space.
+        // Fast path: at most one space.
         self.offset += usize::from(bytes.get(self.offset) == Some(&b' '));
         match bytes.get(self.offset) {
             Some(&byte) if !atom::is_blank(byte) && byte != b';' && byte != b'#' => Ok(byte),
@@ -86,7 +87,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The same, and nothing at the end of the text.
+    /// Like [`Parser::peek`], but returns `None` at the end of the text.
     pub(crate) fn peek_or_end(&mut self, depth: usize) -> Parsed<Option<u8>> {
         let bytes = self.text.as_bytes();
         loop {
@@ -106,12 +107,12 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Takes the byte that `peek` has shown.
+    /// Consumes the byte that `peek` returned.
     pub(super) fn take(&mut self) {
         self.offset += 1;
     }
 
-    /// Takes `byte`, or fails.
+    /// Consumes `byte`, or fails.
     pub(super) fn expect(&mut self, byte: u8, depth: usize) -> Parsed<()> {
         if self.peek(depth)? != byte {
             return Err(self.unexpected(&format!("`{}`", char::from(byte))));
@@ -120,7 +121,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// The name of the keyword that stands here.
+    /// Parses a keyword and returns its name.
     pub(super) fn keyword(&mut self) -> Parsed<&'a str> {
         let start = self.offset;
         self.take();
@@ -132,7 +133,7 @@ impl<'a> Parser<'a> {
         Ok(name)
     }
 
-    /// The tag that stands here, without its `#`, or nothing if something else stands here.
+    /// Parses a tag, if one is next, and returns it without the `#`.
     pub(super) fn tag(&mut self) -> Option<&'a str> {
         let start = self.offset;
         let bytes = self.text.as_bytes();
@@ -143,7 +144,7 @@ impl<'a> Parser<'a> {
         None
     }
 
-    /// The string that stands here.
+    /// Parses a string.
     pub(super) fn string(&mut self) -> Parsed<Text> {
         let (text, start) = (self.text, self.offset + 1);
         let mut position = start;
@@ -168,17 +169,17 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The error `message` here.
+    /// Returns an error at the current offset.
     pub(super) fn error(&self, message: impl Into<String>) -> Diagnostic {
         Diagnostic { offset: self.offset, message: message.into() }
     }
 
-    /// The error that something else than `expected` stands here.
+    /// Returns an "expected …, found …" error at the current offset.
     pub(super) fn unexpected(&self, expected: &str) -> Diagnostic {
         unexpected(self.text, self.offset, expected)
     }
 
-    /// The depth left for what is inside a collection.
+    /// Returns the depth limit for the elements of a collection.
     fn inside(&mut self, depth: usize) -> Parsed<usize> {
         self.reached_bottom |= depth <= 1;
         depth.checked_sub(1).ok_or_else(|| self.error(too_deep()))
@@ -216,14 +217,14 @@ impl<'a> Parser<'a> {
             return Ok(step);
         }
         let step = self.sequence(b']', depth)?;
-        if self.recent_steps.len() == MOST_RECENT_STEPS {
+        if self.recent_steps.len() == STEP_CACHE_SIZE {
             self.recent_steps.clear();
         }
         self.recent_steps.insert(text, step.clone());
         Ok(step)
     }
 
-    /// The text of the vector that stands here, if it begins with a keyword and has only names and natural numbers.
+    /// Returns the text of the next vector, if it starts with a keyword and contains only names and natural numbers.
     fn plain_step(&self) -> Option<&'a str> {
         let rest = &self.text[self.offset..];
         let inside = rest.as_bytes().strip_prefix(b"[:")?;
@@ -243,7 +244,7 @@ impl<'a> Parser<'a> {
         Ok(Items::of(self.elements.drain(first..)))
     }
 
-    /// A map, whose keywords without a namespace are in `namespace` if there is one.
+    /// Parses a map. Unqualified keyword keys are put into `namespace`.
     fn map(&mut self, depth: usize, namespace: Option<&str>) -> Parsed<Value> {
         let inside = self.inside(depth)?;
         self.take();
@@ -262,7 +263,7 @@ impl<'a> Parser<'a> {
         Ok(Value::map(entries))
     }
 
-    /// What begins with `#` and is not discarded.
+    /// Parses a form that starts with `#`, other than a discard.
     fn dispatch(&mut self, depth: usize) -> Parsed<Value> {
         match self.text.as_bytes().get(self.offset + 1) {
             Some(b'{') => {
@@ -324,7 +325,7 @@ impl<'a> Parser<'a> {
         Ok(Value::tagged(tag, value))
     }
 
-    /// A character of a string, behind its backslash.
+    /// Parses an escape sequence in a string.
     fn escape(&mut self) -> Parsed<char> {
         let byte = self.text.as_bytes().get(self.offset + 1).copied();
         let escaped = match byte {
@@ -345,7 +346,7 @@ impl<'a> Parser<'a> {
         Ok(escaped)
     }
 
-    /// `\uXXXX`, or two of them for a character beyond the first 65,536, as Java has it.
+    /// Parses `\uXXXX`, or a UTF-16 surrogate pair of them.
     fn unicode_escape(&mut self) -> Parsed<char> {
         let first = self.code_unit()?;
         let found = if (0xd800..0xdc00).contains(&first) && self.text[self.offset..].starts_with("\\u") {
@@ -367,7 +368,7 @@ impl<'a> Parser<'a> {
         Ok(unit)
     }
 
-    /// The character that stands here, with its backslash.
+    /// Parses a character literal.
     fn char(&mut self) -> Parsed<char> {
         let start = self.offset;
         self.take();
@@ -386,7 +387,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// The name that a keyword of a namespace map stands for: `:_/b` is one without namespace.
+/// Qualifies a key of a namespaced map. `:_/b` stays unqualified.
 fn in_namespace(name: &str, namespace: &str) -> Text {
     match name.split_once('/') {
         Some(("_", bare)) => bare.into(),

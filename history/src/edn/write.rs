@@ -1,11 +1,11 @@
-//! Writing values and events as EDN, each on one line.
+//! Writes values and events as single-line EDN.
 
 use std::fmt::{self, Write};
 
 use super::{atom, field, tag};
 use crate::{Event, EventKind, Process, Text, Value};
 
-/// Writes `value`, so that the parser reads the same.
+/// Writes `value` so that it round-trips.
 pub(crate) fn write_value<W: Write + ?Sized>(out: &mut W, value: &Value) -> fmt::Result {
     match value {
         Value::Nil => out.write_str("nil"),
@@ -31,7 +31,7 @@ pub(crate) fn write_value<W: Write + ?Sized>(out: &mut W, value: &Value) -> fmt:
     }
 }
 
-/// Writes `event` as an operation map of Jepsen's.
+/// Writes `event` as a Jepsen operation map.
 pub(crate) fn write_event<W: Write + ?Sized>(out: &mut W, event: &Event) -> fmt::Result {
     let kind: EventKind = event.kind;
     write!(out, "{{:index {}, :type :{kind}, :process ", event.index)?;
@@ -60,8 +60,8 @@ pub(crate) fn write_event<W: Write + ?Sized>(out: &mut W, event: &Event) -> fmt:
     out.write_str("}")
 }
 
-/// The value of `event` as EDN has it, if that is another one: a transaction whose micro-operations are named by keywords, not by strings. Elle
-/// refuses `["r" 1 nil]`.
+/// Returns the value of a transaction with its micro-operations named by keywords, or `None` if nothing changes. Elle
+/// rejects `["r" 1 nil]`.
 #[must_use]
 pub fn with_keywords(event: &Event) -> Option<Value> {
     let (Value::Vector(steps), "txn") = (&event.value, &*event.f) else { return None };
@@ -76,16 +76,16 @@ pub fn with_keywords(event: &Event) -> Option<Value> {
     Some(Value::Vector(steps.iter().map(|step| renamed(step).unwrap_or_else(|| step.clone())).collect()))
 }
 
-/// Whether an extra field can be a field of an operation map.
+/// Returns whether an extra field can be written directly in the operation map.
 fn is_free(name: &str) -> bool {
     atom::is_keyword(name) && !name.starts_with(tag::PREFIX) && !super::operations::is_field(name)
 }
 
 fn write_extra<W: Write + ?Sized>(out: &mut W, extra: &[(Text, Value)]) -> fmt::Result {
-    let is_alone =
+    let is_unique =
         |position: usize, name: &str| extra[..position].iter().all(|(before, _)| **before != *name);
-    // A map that has a key twice is none to Clojure.
-    if extra.iter().enumerate().all(|(position, (name, _))| is_free(name) && is_alone(position, name)) {
+    // Clojure rejects maps with duplicate keys.
+    if extra.iter().enumerate().all(|(position, (name, _))| is_free(name) && is_unique(position, name)) {
         for (name, value) in extra {
             write!(out, ", :{name} ")?;
             write_value(out, value)?;
@@ -107,7 +107,7 @@ fn write_pair<W: Write + ?Sized>(out: &mut W, key: &Value, value: &Value) -> fmt
     out.write_str("]")
 }
 
-/// A function or process: a keyword where possible.
+/// Writes a function or process name, as a keyword if possible.
 fn write_name<W: Write + ?Sized>(out: &mut W, name: &str) -> fmt::Result {
     if atom::is_keyword(name) { write!(out, ":{name}") } else { write_string(out, name) }
 }

@@ -55,7 +55,7 @@ fn resembles_operation(line: &str) -> bool {
         .any(|words| !words[0].ends_with(":type") && is_type(words[1]) && words[2].starts_with(':'))
 }
 
-/// The operations of a log, one by one.
+/// A sequential reader of a log's operations.
 struct Log<'a> {
     text: &'a str,
     offset: usize,
@@ -67,7 +67,7 @@ impl<'a> Log<'a> {
         Log { text, offset, names: Names::default() }
     }
 
-    /// The next operation and where its line begins.
+    /// Returns the next operation and the offset of its line.
     fn next_operation(&mut self) -> Option<Result<(usize, ForeignEvent), Diagnostic>> {
         while self.offset < self.text.len() {
             let start = self.offset;
@@ -88,9 +88,9 @@ impl<'a> Log<'a> {
         None
     }
 
-    /// The operation between `start` and `end`, the end of its line.
+    /// Parses the operation from `start` to the end of its line, `end`.
     fn operation(&mut self, start: usize, end: usize) -> Result<ForeignEvent, Diagnostic> {
-        // The parser sees the text up to the end of the line, so that its offsets are those of the file.
+        // Truncate only the end, so that the parser's offsets are file offsets.
         let line = &self.text[..end];
         let mut parser = Parser::new(line, start);
         let expected = "a process: an integer from 0, or a keyword";
@@ -128,7 +128,7 @@ impl<'a> Log<'a> {
     }
 }
 
-/// What stands behind `offset`: one EDN value, or a text.
+/// Parses the rest of the line as one EDN value, or else as a string.
 fn rest_of_line(line: &str, offset: usize) -> Option<Value> {
     let rest = line[offset..].trim();
     if rest.is_empty() {
@@ -137,7 +137,7 @@ fn rest_of_line(line: &str, offset: usize) -> Option<Value> {
     Some(read_value(rest).unwrap_or_else(|_| Value::string(rest)))
 }
 
-/// The next value of the line and where it begins.
+/// Parses the next column, and returns it with its offset.
 fn part(parser: &mut Parser<'_>, expected: &str) -> Result<(usize, Value), Diagnostic> {
     if parser.peek_or_end(MAX_DEPTH)?.is_none() {
         let message = format!("expected {expected}, found the end of the line");

@@ -1,4 +1,4 @@
-//! JSON objects of any program, each a [`crate::record`].
+//! JSON objects from any program, each read as a [`crate::record`].
 
 use super::Row;
 use crate::diagnostic::Diagnostic;

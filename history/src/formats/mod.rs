@@ -1,6 +1,5 @@
-//! [`Format`]: the formats of history files, a file each. `docs/formats.md` has examples.
-//!
-//! A new format is a file with its [`Row`], which has its reader, and here its module, its variant and the place of both.
+//! [`Format`]: the formats of history files, one module each. `docs/formats.md` has examples, and CONTRIBUTING.md
+//! explains how to add one.
 
 mod csv;
 mod edn;
@@ -25,38 +24,38 @@ pub enum Format {
     /// Labrys's JSON Lines.
     #[serde(rename = "jsonl")]
     JsonLines,
-    /// Jepsen's operation maps in EDN; Porcupine's logs of a key-value store are in it too.
+    /// Jepsen's operation maps in EDN, or Porcupine's key-value logs in the same notation.
     Edn,
-    /// JSON records of any program: Jepsen's operations, as elle-cli reads them, and others.
+    /// JSON records from any program, including Jepsen's operations as elle-cli reads them.
     Json,
-    /// A table with a header, whose rows are such records.
+    /// A table of such records with a header row.
     Csv,
     /// Jepsen's plain logs: `history.txt`, `jepsen.log`.
     JepsenLog,
     /// Porcupine's operations as JSON.
     Porcupine,
-    /// Transactions on registers, a line for each step.
+    /// Transactions on registers, one line per step.
     Awdit,
     /// Transactions on registers, in the text format of Plume and PolySI.
     Plume,
 }
 
-/// What a format's file says of it.
+/// The definition of a format.
 pub(crate) struct Row {
     /// The name on the command line and in messages.
     name: &'static str,
     /// One line for `--help`.
     description: &'static str,
-    /// The first line that such a file may have, for messages.
+    /// A sample first line, for messages.
     example: &'static str,
-    /// Whether a text is in it. `None`: it is JSON or EDN, and [`crate::detect`] tells these apart.
+    /// Detects the format. `None` for JSON and EDN, which [`crate::detect`] distinguishes.
     is_in: Option<fn(&[u8]) -> bool>,
-    /// Gives a reader the events of its text.
+    /// Parses the reader's text into events.
     read: fn(&mut Reader<'_>) -> Result<(), Diagnostic>,
 }
 
 impl Format {
-    /// All formats; all of them can be read. A text is in the first one that says so.
+    /// All readable formats, in the order of detection.
     pub const ALL: &'static [Format] = &[
         Format::JsonLines,
         Format::Edn,
@@ -84,19 +83,19 @@ impl Format {
         }
     }
 
-    /// The name on the command line and in messages.
+    /// Returns the name on the command line and in messages.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.row().name
     }
 
-    /// One line for `--help`.
+    /// Returns one line for `--help`.
     #[must_use]
     pub fn description(self) -> &'static str {
         self.row().description
     }
 
-    /// The first line that such a file may have.
+    /// Returns a sample first line.
     #[must_use]
     pub fn example(self) -> &'static str {
         self.row().example
@@ -108,18 +107,18 @@ impl Format {
         matches!(self, Format::Edn | Format::JepsenLog)
     }
 
-    /// The format of a text that is neither JSON nor EDN.
+    /// Detects the format of a text that is neither JSON nor EDN.
     pub(crate) fn of_other_text(text: &[u8]) -> Option<Format> {
         let is_in = |format: &Format| format.row().is_in.is_some_and(|is_in| is_in(text));
         Format::ALL.iter().copied().find(is_in)
     }
 
-    /// Gives `reader` the events of its text.
+    /// Parses the reader's text into events.
     pub(crate) fn read(self, reader: &mut Reader<'_>) -> Result<(), Diagnostic> {
         (self.row().read)(reader)
     }
 
-    /// The format that a file with such a name is to be written in, if its extension says one: `.json` is Porcupine's.
+    /// Returns the output format that a file's extension implies. `.json` is Porcupine.
     #[must_use]
     pub fn written_by_extension(path: &Path) -> Option<Format> {
         match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
@@ -130,13 +129,13 @@ impl Format {
         }
     }
 
-    /// The names of some formats, in a row.
+    /// Returns the names of `formats` as a list for messages.
     #[must_use]
     pub fn names(formats: &[Format]) -> String {
         formats.iter().map(|format| format.name()).collect::<Vec<_>>().join(", ")
     }
 
-    /// The format of that name.
+    /// Returns the format with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Format> {
         Format::ALL.iter().copied().find(|format| format.name() == name)

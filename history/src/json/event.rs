@@ -12,10 +12,10 @@ use crate::event::process;
 use crate::names::Names;
 use crate::{Details, Event, Process, Text, Value};
 
-/// The field that holds the extra fields which cannot stand on their own.
+/// The field that holds extra fields whose names are reserved.
 const EXTRA: &str = "$extra";
 
-/// The names of our fields.
+/// The standard fields.
 const FIELDS: [&str; 8] = ["index", "time_ns", "process", "kind", "f", "key", "value", "error"];
 
 impl Serialize for Process {
@@ -77,7 +77,7 @@ impl<'de> DeserializeSeed<'de> for EventSeed<'_> {
     }
 }
 
-/// Fills `slot`, unless it is full.
+/// Sets `slot`, or fails if the field is a duplicate.
 fn fill<T, E: de::Error>(slot: &mut Option<T>, name: &'static str, value: T) -> Result<(), E> {
     if slot.replace(value).is_some() {
         return Err(E::duplicate_field(name));

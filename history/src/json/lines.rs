@@ -1,4 +1,4 @@
-//! Reading JSON Lines, and the rule for the torn last line that a killed writer leaves behind.
+//! Reads JSON Lines, and recognizes the torn last line of a killed writer.
 
 use memchr::memchr;
 
@@ -11,15 +11,14 @@ use crate::parts::{PART_BYTES, read_parts};
 /// A line that is not an event.
 pub(crate) struct BadLine {
     pub(crate) diagnostic: Diagnostic,
-    /// Whether this can be what a killed writer left behind: nothing but blanks follows it, and it is not JSON.
+    /// Whether it may be a torn write: it is not valid JSON, and only whitespace follows.
     pub(crate) is_torn: bool,
 }
 
-/// An event and where its line begins.
+/// An event and the offset of its line.
 type Line = Result<(usize, Event), BadLine>;
 
-/// The events of `text` from `offset` on. Blank lines are skipped. Several threads read them, each some lines; what follows a bad line
-/// may be missing.
+/// Parses the non-blank lines from `offset`, in parallel. Events after a bad line may be missing.
 pub(crate) fn events(text: &[u8], offset: usize) -> impl Iterator<Item = Line> {
     let mut parts = Vec::new();
     let mut start = offset;
@@ -32,7 +31,7 @@ pub(crate) fn events(text: &[u8], offset: usize) -> impl Iterator<Item = Line> {
     read_parts(parts, |(start, end)| events_between(text, start, end)).into_iter().flatten()
 }
 
-/// The events of the lines from `start` to `end`, up to the first bad line.
+/// Parses the lines from `start` to `end`, up to the first bad one.
 fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
     let (names, mut events, mut offset) = (Names::default(), Vec::new(), start);
     while offset < end {
@@ -54,7 +53,7 @@ fn events_between(text: &[u8], start: usize, end: usize) -> Vec<Line> {
     events
 }
 
-/// The event of a line, or what is wrong with it, and whether that is a matter of syntax.
+/// Parses one line. The error includes whether it is a syntax error.
 fn event(line: &[u8], names: &Names) -> Result<Event, (Diagnostic, bool)> {
     let line = std::str::from_utf8(line).map_err(|error| {
         (Diagnostic { offset: error.valid_up_to(), message: "expected UTF-8".to_owned() }, true)

@@ -1,14 +1,14 @@
-//! The errors of serde_json in our words: where, what was expected, and what was found.
+//! Rewrites the errors of serde_json as "expected …, found …".
 
 use crate::diagnostic::{Diagnostic, visible};
 
-/// What is wrong with `text`, and where in it; `whole` is what it ends with: "line" or "file".
+/// Converts an error in `text`. `whole` names the text in messages: "line" or "file".
 pub(super) fn diagnostic(error: &serde_json::Error, text: &str, whole: &str) -> Diagnostic {
     let offset = offset(error, text);
     let message = error.to_string();
-    // The position is relative to the text given.
+    // Drop serde_json's position, which is relative to `text`.
     let message = message.rfind(" at line ").map_or(message.as_str(), |end| &message[..end]);
-    Diagnostic { offset, message: in_words(message, &text[offset..], whole) }
+    Diagnostic { offset, message: reworded(message, &text[offset..], whole) }
 }
 
 /// serde_json counts lines from 1, columns in bytes from 1, and column 0 is before the first character of a line.
@@ -22,12 +22,12 @@ fn offset(error: &serde_json::Error, text: &str) -> usize {
         _ => memchr::memchr_iter(b'\n', text.as_bytes()).nth(before - 1).map_or(text.len(), |end| end + 1),
     };
     let offset = (line_start + error.column().saturating_sub(1)).min(text.len());
-    // A character is never halved.
+    // Round down to a character boundary.
     (0..=offset).rev().find(|offset| text.is_char_boundary(*offset)).unwrap_or(0)
 }
 
-/// `message` of serde_json about `rest`, what stands at the place of the error and behind it.
-fn in_words(message: &str, rest: &str, whole: &str) -> String {
+/// Rewrites a `message` of serde_json. `rest` is the text from the error on.
+fn reworded(message: &str, rest: &str, whole: &str) -> String {
     if let Some(unfinished) = message.strip_prefix("EOF while parsing ") {
         return format!("expected the rest of {unfinished}, found the end of the {whole}");
     }
@@ -50,7 +50,7 @@ fn in_words(message: &str, rest: &str, whole: &str) -> String {
     syntax(message).map_or_else(|| message.to_owned(), |expected| format!("expected {expected}"))
 }
 
-/// What was expected where serde_json says only what is wrong.
+/// Returns the expectation for a syntax error whose message has none.
 fn syntax(message: &str) -> Option<&'static str> {
     Some(match message {
         "expected ident" => "null, true or false",

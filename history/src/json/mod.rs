@@ -1,10 +1,10 @@
-//! Our own format: JSON Lines, one [`Event`] a line.
+//! Labrys's own format: JSON Lines, with one [`Event`] per line.
 //!
-//! `docs/formats.md` has the notation. If the name of a further field is one of ours or begins with `$`, all further fields are written as
-//! `"$extra":[[name,value],…]` instead.
+//! `docs/formats.md` has the notation. If an extra field has a reserved name or starts with `$`, all extra fields are
+//! written as `"$extra":[[name,value],…]`.
 //!
-//! The implementations of serde's traits are written by hand: a derived `flatten` would build a tree of every line first.
-//! They need a self-describing format. Linear in the length of the text; recursion is bounded by [`MAX_DEPTH`].
+//! The serde implementations are handwritten, because a derived `flatten` would buffer every line as a tree. They need
+//! a self-describing format. O(length of the text); recursion is bounded by [`MAX_DEPTH`].
 
 mod event;
 mod integers;
@@ -25,12 +25,12 @@ pub(crate) use record::{FieldsSeed, for_elle, parse_value};
 
 use crate::{Event, MAX_DEPTH};
 
-/// The name of a field. It is part of the text, unless it has escapes.
+/// A field name, borrowed from the text unless it has escapes.
 #[derive(Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Name<'t>(#[serde(borrow)] pub(crate) Cow<'t, str>);
 
-/// What `seed`, which limits the depth by itself, reads of all of `text`.
+/// Deserializes all of `text` with `seed`, which must limit the depth itself.
 pub(crate) fn read_all<'t, S: DeserializeSeed<'t>>(
     text: &'t str,
     seed: S,
@@ -41,7 +41,7 @@ pub(crate) fn read_all<'t, S: DeserializeSeed<'t>>(
     deserializer.end().map(|()| value)
 }
 
-/// Appends `event` and a newline to `buffer`. On an error the buffer is as it was.
+/// Appends `event` and a newline to `buffer`. On an error, the buffer is unchanged.
 pub(crate) fn write_line(buffer: &mut Vec<u8>, event: &Event) -> Result<(), serde_json::Error> {
     let before = buffer.len();
     let written = serde_json::to_writer(&mut *buffer, event);
@@ -52,7 +52,7 @@ pub(crate) fn write_line(buffer: &mut Vec<u8>, event: &Event) -> Result<(), serd
     written
 }
 
-/// What is said of a value that is nested too deeply.
+/// Returns the message for a value that is nested too deeply.
 pub(crate) fn too_deep() -> String {
     format!("expected a value nested at most {MAX_DEPTH} deep")
 }

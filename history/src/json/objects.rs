@@ -1,7 +1,7 @@
-//! The objects of a JSON text that is an array of them, or one after the other.
+//! Streams the objects of a JSON array, or of concatenated JSON.
 //!
-//! Each object has a deserializer of its own, which says where the object ends. So every error has its place in the file, and no tree of
-//! the file is built. Linear in the length of the text. Several threads read a long one ([`crate::parts`]).
+//! Each object gets its own deserializer, so errors have file positions and no tree of the file is built. O(length of
+//! the text). Long texts are read in parallel ([`crate::parts`]).
 
 use serde::de::{DeserializeSeed, IgnoredAny};
 
@@ -9,8 +9,8 @@ use super::message;
 use crate::diagnostic::{Diagnostic, unexpected};
 use crate::parts::{PART_BYTES, Part, probable_starts, read_items};
 
-/// The objects of `text` from `offset` on, each as `read` makes it and with the place where it begins, up to the first error. An object
-/// is called `object` in messages. Each part of a long text has an `S` of its own.
+/// Parses the objects from `offset` with `read`, and returns them with their offsets, up to the first error. `object`
+/// names an object in messages. Each parallel part has its own `S`.
 pub(crate) fn read_all<'a, S: Default, T: Send>(
     text: &'a str,
     offset: usize,
@@ -34,39 +34,39 @@ pub(crate) fn read_all<'a, S: Default, T: Send>(
     })
 }
 
-/// The first object of a text up to the end of its first name.
+/// Returns the start of the first object, up to the end of its first key.
 fn beginning(text: &[u8]) -> Option<&[u8]> {
     let object = &text[memchr::memchr(b'{', text)?..];
     let end = memchr::memchr_iter(b'"', object).nth(1)?;
     Some(&object[..=end])
 }
 
-/// Reads the objects of a text one by one.
+/// A sequential reader of objects.
 pub(crate) struct Objects<'a> {
     text: &'a str,
-    /// Where it has come to, in bytes from the start of the text.
+    /// The current byte offset.
     pub(crate) offset: usize,
     object: &'static str,
     frame: Frame,
 }
 
-/// What is around the objects, and what may come next.
+/// The parser's position in the surrounding array.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Frame {
-    /// Nothing has been read.
+    /// Not determined yet.
     Unknown,
-    /// They stand one after the other.
+    /// There is no array: the objects are concatenated.
     Stream,
-    /// An array, of which nothing has been read.
+    /// After the opening bracket.
     Opened,
-    /// An array, behind an object.
+    /// After an object of the array.
     Array,
-    /// The array is over.
+    /// After the closing bracket.
     Ended,
 }
 
 impl<'a> Objects<'a> {
-    /// Goes to the next object, if there is one.
+    /// Advances to the next object, and returns whether there is one.
     fn is_at_object(&mut self) -> Result<bool, Diagnostic> {
         if self.frame == Frame::Unknown {
             self.frame = if self.peek() == Some(b'[') { Frame::Opened } else { Frame::Stream };
@@ -80,7 +80,7 @@ impl<'a> Objects<'a> {
                 return self.is_at_object();
             }
             (Frame::Ended, Some(_)) => return Err(self.unexpected("the end of the file after the array")),
-            // Also behind the last object, and between those of a stream, as programs write them that print one line after the other.
+            // Programs that print one object per line often add trailing commas, even without an array.
             (Frame::Array | Frame::Stream, Some(b',')) => {
                 self.offset += 1;
                 if matches!(self.peek(), None | Some(b']')) {
@@ -99,22 +99,22 @@ impl<'a> Objects<'a> {
         Ok(true)
     }
 
-    /// The object that stands here, as `seed` reads it.
+    /// Deserializes the next object with `seed`.
     pub(crate) fn parse<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value, Diagnostic> {
         let rest = &self.text[self.offset..];
         let mut deserializer = serde_json::Deserializer::from_str(rest);
-        // The seeds limit the depth by themselves.
+        // The seeds limit the depth themselves.
         deserializer.disable_recursion_limit();
         let value = seed.deserialize(&mut deserializer).map_err(|error| {
             let diagnostic = message::diagnostic(&error, rest, "file");
             Diagnostic { offset: self.offset + diagnostic.offset, ..diagnostic }
         })?;
-        // Only its stream says how far a deserializer has come.
+        // Only a stream deserializer exposes its offset.
         self.offset += deserializer.into_iter::<IgnoredAny>().byte_offset();
         Ok(value)
     }
 
-    /// The next byte that is not blank.
+    /// Skips whitespace and returns the next byte.
     fn peek(&mut self) -> Option<u8> {
         let rest = &self.text.as_bytes()[self.offset..];
         let blanks = rest.iter().take_while(|byte| matches!(byte, b' ' | b'\n' | b'\r' | b'\t')).count();

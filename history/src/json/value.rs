@@ -35,12 +35,12 @@ impl Serialize for Value {
     }
 }
 
-/// Whether a plain JSON object says all of the map.
+/// Returns whether the map round-trips as a plain JSON object.
 fn is_object(entries: &[(Value, Value)]) -> bool {
     entries.iter().all(|(key, _)| matches!(key, Value::String(name) if !name.starts_with('$')))
 }
 
-/// A value that JSON itself cannot say: an object with a single field, whose name says its form.
+/// Serializes a value that JSON lacks as an object with one field, whose name is the type.
 fn single<S: Serializer, T: Serialize + ?Sized>(
     serializer: S,
     form: &str,
@@ -65,18 +65,18 @@ impl<'de> de::Deserialize<'de> for Value {
     }
 }
 
-/// Reads a value that may be nested `depth` deep.
+/// Deserializes a value that is nested at most `depth` deep.
 #[derive(Clone, Copy)]
 pub(crate) struct ValueSeed<'n> {
     depth: usize,
-    /// Where strings are shared, if many are expected to be equal.
+    /// The interner for strings that are expected to repeat.
     names: Option<&'n Names>,
 }
 
 impl<'n> ValueSeed<'n> {
     pub(crate) const TOP: ValueSeed<'static> = ValueSeed { depth: MAX_DEPTH, names: None };
 
-    /// Reads a value that stands in many events, such as a key.
+    /// Returns a seed that interns strings, for values that repeat, such as keys.
     pub(crate) fn shared(names: &'n Names) -> ValueSeed<'n> {
         ValueSeed { names: Some(names), ..ValueSeed::TOP }
     }
@@ -86,7 +86,7 @@ impl<'n> ValueSeed<'n> {
         ValueSeed { depth: self.depth + objects, ..self }
     }
 
-    /// What reads a value inside this one.
+    /// Returns the seed for a nested value.
     fn inside<E: de::Error>(self) -> Result<ValueSeed<'n>, E> {
         match self.depth.checked_sub(1) {
             Some(depth) => Ok(ValueSeed { depth, ..self }),
@@ -98,7 +98,7 @@ impl<'n> ValueSeed<'n> {
         self.names.map_or_else(|| text.into(), |names| names.intern(text))
     }
 
-    /// What stands behind `form`, the name of the first field of an object, if that says a form.
+    /// Deserializes the value of the type `form`, or returns `None` if `form` is an ordinary field name.
     fn form<'de, A: MapAccess<'de>>(self, form: &str, map: &mut A) -> Result<Option<Value>, A::Error> {
         let wrong = |expected: &str| -> A::Error { de::Error::custom(format!("expected {expected}")) };
         let value = match form {
@@ -183,7 +183,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         let mut entries: SmallVec<[(Value, Value); 4]> = SmallVec::new();
         while let Some(Name(name)) = map.next_key()? {
-            // Behind the first field, a name like any other.
+            // Only the first field can name a type.
             if entries.is_empty()
                 && name.starts_with('$')
                 && let Some(value) = self.form(&name, &mut map)?
@@ -197,7 +197,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     }
 }
 
-/// Reads an array, whose elements the same seed reads.
+/// Deserializes an array, with one seed for all elements.
 #[derive(Clone, Copy)]
 struct Elements<S>(S);
 
@@ -216,7 +216,7 @@ impl<'de, S: DeserializeSeed<'de> + Copy> Visitor<'de> for Elements<S> {
         formatter.write_str("an array of elements")
     }
 
-    /// Most have few, which need no allocation but the one in which they are kept.
+    /// Most arrays are short, and need no allocation but the final one.
     fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Items<S::Value>, A::Error> {
         let mut elements: SmallVec<[S::Value; 4]> = SmallVec::new();
         while let Some(element) = sequence.next_element_seed(self.0)? {

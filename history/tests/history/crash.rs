@@ -1,6 +1,6 @@
-//! The recorder's process is killed at random moments; what it leaves behind must load and must be enough.
+//! Kills a recording process at random moments. Its file must load, and must contain what the recorder promised.
 //!
-//! The child is this test binary again. It records as fast as it can, and says on its standard output what it has recorded.
+//! The child re-executes this test binary. It records as fast as it can, and reports its progress on standard output.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -31,7 +31,7 @@ fn child_that_records_until_it_is_killed() {
 #[expect(clippy::disallowed_methods, reason = "a crash needs a process of its own")]
 fn what_is_recorded_comes_to_the_file_by_itself_and_after_sigkill_the_prefix_loads() {
     let directory = tempfile::tempdir().unwrap();
-    // Irregular numbers of reports are irregular moments.
+    // Irregular counts vary the moment of the kill.
     for reports in [0, 2, 16, 58, 149, 410, 699, 1_299, 2_899] {
         let path = directory.path().join(format!("{reports}.jsonl"));
         let mut child = Command::new(std::env::current_exe().unwrap())
@@ -85,7 +85,7 @@ fn a_file_cut_at_any_byte_loads_as_the_events_before_the_cut() {
     for cut in 0..=whole.len() {
         let prefix = &whole[..cut];
         let report = labrys_history::read_bytes(prefix, "cut", &ReadOptions::default()).unwrap();
-        // A line is complete with its closing brace, whether its newline has been written or not.
+        // A line is complete at its closing brace, even without the newline.
         let complete = prefix.iter().filter(|byte| **byte == b'\n').count()
             + usize::from(prefix.ends_with(b"}") && whole[cut] == b'\n');
         assert_eq!(report.history.events(), &events[..complete], "cut at byte {cut}");

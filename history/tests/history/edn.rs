@@ -1,4 +1,4 @@
-//! The notation: what is read as what, and where mistakes are reported.
+//! Tests the EDN parser and its error positions.
 
 use labrys_history::{MAX_DEPTH, Value, read_value};
 
@@ -138,7 +138,7 @@ fn values_that_edn_does_not_have_are_written_with_our_tags() {
 #[test]
 fn micro_operations_that_repeat_are_read_as_the_first_time() {
     let step = |key: i64, last: Value| vector([Value::keyword("r"), Value::Int(key), last]);
-    // More different ones than the reader remembers, each several times, and some that only begin alike.
+    // More distinct micro-operations than the cache holds, with repeats and shared prefixes.
     let keys = || (0..10_000).map(|number| number / 2 % 3_000);
     let text: String = keys().map(|key| format!("[:r {key} nil][:r {key} [1]] [:r {key} \"]\"]")).collect();
     let lasts = || [Value::Nil, vector([Value::Int(1)]), Value::string("]")];

@@ -1,4 +1,4 @@
-//! Histories of Jepsen's in EDN: every framing, every liberty that they take, and the place of every mistake.
+//! Tests Jepsen's EDN histories: every framing, their irregularities, and error positions.
 
 use labrys_history::{EventKind, Format, Process, ReadOptions, Value, read_bytes, read_value};
 
@@ -111,7 +111,7 @@ fn a_crashed_drain_may_have_taken_elements_that_were_not_seen_again() {
          {:type :invoke, :f :drain, :process 1}{:type :invoke, :f :drain, :process 2}
          {:type :info, :f :drain, :value :timeout, :process 2}",
     );
-    // One value is missing: the first of the two took it, or the second, which the first can stand for.
+    // One value is missing. Either crashed drain may have taken it, and the first can stand for both.
     assert_eq!(events_in_words(&report)[8..], ["1 invoke dequeue nil"]);
 }
 

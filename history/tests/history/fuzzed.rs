@@ -1,4 +1,4 @@
-//! The committed corpus of the fuzz target, and every input that ever made it fail, through the same functions.
+//! Runs the fuzz target's checks on its committed corpus, including every input that once failed.
 
 use std::fs::read_dir;
 use std::path::Path;

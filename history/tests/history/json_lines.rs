@@ -1,4 +1,4 @@
-//! Our own format: what lines look like, and where broken ones are reported.
+//! Tests Labrys's own format and its error positions.
 
 use labrys_history::{Details, Event, EventKind, Format, Process, ReadError, ReadReport, Value, read_value};
 
@@ -114,7 +114,7 @@ fn a_process_goes_on_after_info_as_if_it_were_another() {
 #[test]
 fn only_a_last_line_that_is_no_json_is_torn() {
     let (first, torn) = (invoke(0, 0, 0), &invoke(1, 0, 1)[..40]);
-    // Blocks of zeros are what a power failure leaves.
+    // A power failure can leave blocks of zeros.
     for (last, column) in [(torn.to_owned(), 41), (format!("{torn}\n\n"), 41), ("\0".repeat(4096), 1)] {
         let report = read(&(first.clone() + &last)).expect("a torn last line is no error");
         let warning = format!("h:2:{column}: the last line is torn and was dropped");

@@ -1,10 +1,10 @@
-//! Long files, which several threads read in parts: the result is that of a single thread.
+//! Parallel parsing of long files must give the same result as sequential parsing.
 
 use labrys_history::{Event, EventKind, Format, History, Process, ReadError, Value, write_history};
 
 use crate::support::read_as;
 
-/// Some times as many as are read in one part.
+/// Enough for several parts.
 const OPERATIONS: u64 = 20_000;
 
 fn line_of_error(text: &str, format: Format) -> u64 {
@@ -14,7 +14,7 @@ fn line_of_error(text: &str, format: Format) -> u64 {
     }
 }
 
-/// An operation of Porcupine's with `inside` in its metadata.
+/// Returns a Porcupine operation with `inside` in its metadata.
 fn operation(number: u64, inside: &str) -> String {
     let (call, end) = (10 * number, 10 * number + 5);
     format!(

@@ -1,6 +1,4 @@
-//! The tests of the crate from outside, in one binary.
-//!
-//! `crash` starts processes: this binary again.
+//! The crate's integration tests, in one binary. `crash` re-executes it.
 
 mod crash;
 mod edn;

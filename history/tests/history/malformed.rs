@@ -1,4 +1,4 @@
-//! Damage and mistakes in every format: refused with the place and what was expected, or repaired with a warning.
+//! Malformed input in every format is rejected with a position and an expectation, or repaired with a warning.
 
 use labrys_history::{Format, ReadError, ReadOptions, ReadReport, read_bytes};
 
@@ -6,8 +6,8 @@ fn read(text: &[u8], format: Format) -> Result<ReadReport, ReadError> {
     read_bytes(text, "h", &ReadOptions { format: Some(format), ..ReadOptions::default() })
 }
 
-/// For each format a right record, and rows `TEXT => LINE:COLUMN MESSAGE`. In a text, `VALID` is the right record and `⏎` a line break. `*` is any
-/// column. What is repaired has `warning:` before the message.
+/// For each format: a valid record, and rows `TEXT => LINE:COLUMN MESSAGE`. In a text, `VALID` is that record and `⏎` a
+/// line break. `*` matches any column, and `warning:` marks a repair.
 const MISTAKES: &[(Format, &str, &str)] = &[
     (
         Format::JsonLines,
@@ -54,7 +54,7 @@ VALID⏎{"index":1,"time_ns":5,"process":0,"kind":"ok","f":"cas"} => 2:1 process
 {:time :a} => 1:8 expected a time: an integer of nanoseconds
 {:index :a} => 1:9 expected an index: an integer
 { :f :a "type" :ok} => 1:9 expected a keyword, the name of a field, or `}`, found `"`
-{:type :ok :type :ok} => 1:12 a field that stands twice; expected each field once
+{:type :ok :type :ok} => 1:12 a duplicate field; expected each field once
 {:type :ok :value} => 1:18 expected the value of the field :value, found `}`
 {:type :ok => 1:11 expected a value or a closing bracket, found the end of the file
 [VALID => 1:36 expected an operation or `]`, found the end of the file

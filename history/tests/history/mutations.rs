@@ -1,4 +1,4 @@
-//! No bytes make a reader panic, and what it does accept is always a history.
+//! No input makes a reader panic, and every accepted input is a valid history.
 
 use labrys_history::{Format, Operation, read_value};
 use proptest::prelude::*;
@@ -7,14 +7,14 @@ use crate::fuzzed::checks::check;
 use crate::round_trips::written;
 use crate::strategies;
 
-/// Reads `text` in every way.
+/// Reads `text` in every format.
 fn read_in_every_way(text: &[u8]) {
     for format in Format::ALL.iter().copied().map(Some).chain([None]) {
         check(format, text);
     }
 }
 
-/// The text of a valid history in one of the formats.
+/// Generates a valid history in a random format.
 fn valid_text() -> impl Strategy<Value = Vec<u8>> {
     (strategies::history(8), 0..Format::WRITABLE.len() + 4).prop_map(|(history, format)| {
         let operations = || history.operations().into_iter().enumerate();
@@ -44,7 +44,7 @@ fn log_line(before: &str, operation: &Operation) -> String {
     format!("{before}{}\t:invoke\t:{}\t{}\n", operation.process(), operation.f(), operation.value())
 }
 
-/// What is done to a text: cut, repeat, overwrite, insert something with a meaning.
+/// A mutation of a text: cut, repeat, overwrite, or insert a token.
 #[derive(Clone, Debug)]
 enum Mutation {
     Truncate(prop::sample::Index),
@@ -54,7 +54,7 @@ enum Mutation {
     Repeat(prop::sample::Index, usize),
 }
 
-/// Texts with a meaning in some format, between `⏎` or ends of lines.
+/// Tokens of the formats, separated by `⏎` or line breaks.
 const TOKENS: &str = r##"{⏎}⏎[⏎]⏎(⏎)⏎"⏎\⏎#⏎#_⏎#{⏎:⏎,⏎ ⏎$⏎null⏎nil⏎-⏎1e999⏎##NaN⏎\u⏎\ud800⏎;⏎99999999999999999999
 #labrys/tagged⏎:labrys/extra⏎:labrys/independent true⏎:time -1⏎:f :drain ⏎:type :ok ⏎:time 0.5 ⏎{"$map":[[1,⏎"$extra":
 jepsen.util⏎INFO  jepsen.util - 0 :ok⏎,start_ms,end,⏎,invoke,⏎"type":"ok",⏎"f":"drain",⏎"kind":"return",⏎"start":1.5,"end":null,
@@ -99,7 +99,7 @@ fn mutate(text: &mut Vec<u8>, mutation: &Mutation) {
     }
 }
 
-/// How many texts each test draws; `LABRYS_READER_CASES` asks for a longer run.
+/// Returns the number of cases per test, which `LABRYS_READER_CASES` overrides.
 #[expect(clippy::disallowed_methods, reason = "what is tested does not depend on it")]
 fn cases() -> u32 {
     std::env::var("LABRYS_READER_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(700)

@@ -1,4 +1,4 @@
-//! Porcupine-style JSON: what it looks like, what other programs' files become, and where broken ones are reported.
+//! Tests Porcupine's JSON: writing, reading other programs' files, and error positions.
 
 use labrys_history::{
     Details, Event, EventKind, Format, History, Process, Value, WriteError, read_value, write_history,
@@ -44,8 +44,7 @@ fn an_operation_is_a_line_that_go_reads_and_the_rest_is_in_the_metadata() {
 ]
 "#
     );
-    let left_out =
-        "1 events of the nemesis and of other named processes are no operations, and were left out";
+    let left_out = "1 nemesis and observer events were omitted, because they are not operations";
     assert_eq!(notes, [left_out]);
     assert_eq!(read(&text).history.operations(), history.operations());
 }
@@ -66,8 +65,8 @@ fn numbers_beyond_those_of_go_are_refused_and_nothing_is_written_wrong() {
         let history =
             History::new(vec![event(8, time_ns, process, EventKind::Invoke, "read", "nil")]).unwrap();
         let error = write_history(&mut Vec::new(), &history, Format::Porcupine).unwrap_err();
-        assert!(matches!(error, WriteError::CannotSay { format: Format::Porcupine, .. }));
-        let expected = format!("porcupine cannot say this history: event 8: {expected}");
+        assert!(matches!(error, WriteError::Unrepresentable { format: Format::Porcupine, .. }));
+        let expected = format!("porcupine cannot represent this history: event 8: {expected}");
         assert!(error.to_string().starts_with(&expected), "{error}");
     }
 }
@@ -77,7 +76,7 @@ fn formats_that_are_only_read_are_refused() {
     for format in [Format::Json, Format::JepsenLog] {
         let error = write_history(&mut Vec::new(), &History::default(), format).unwrap_err().to_string();
         let written = Format::names(Format::WRITABLE);
-        assert_eq!(error, format!("{format} is only read, not written; written are {written}"));
+        assert_eq!(error, format!("{format} is a read-only format. Use one of {written}"));
     }
 }
 
@@ -95,7 +94,7 @@ fn our_own_indices_decide_against_the_times() {
     assert_eq!(indices, [2, 3, 10, 11]);
 }
 
-/// A line of etcd's `operations.json`, without most of the fields that are null.
+/// Returns a line of etcd's `operations.json`, without most null fields.
 fn request(client: u64, request: &str, call: u64, response: &str) -> String {
     let end = call + 5;
     format!(

@@ -1,4 +1,4 @@
-//! What the recorder promises while its process lives; `crash` has the rest.
+//! Tests the recorder within one process. `crash` tests killing it.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -20,19 +20,19 @@ fn write_of(process: u64, number: i64) -> Draft {
     Draft::invoke(process, "write", Value::Int(number))
 }
 
-/// Nothing that these tests wait for takes this long; it makes a test that would hang a test that fails.
+/// The deadline that turns a hang into a failure.
 const HANGS_AFTER: Duration = Duration::from_secs(60);
 
-/// A disk that a test can make slow or full, and wait for.
+/// A fake disk that can stall or fill up.
 #[derive(Clone, Default)]
 struct Disk(Arc<(Mutex<State>, Condvar)>);
 
 #[derive(Default)]
 struct State {
     has_begun: bool,
-    /// Whether writes wait.
+    /// Whether writes block.
     is_stuck: bool,
-    /// After so many bytes, one write fails.
+    /// The number of bytes after which one write fails.
     room_bytes: Option<usize>,
     bytes: usize,
     lines: usize,
@@ -44,11 +44,11 @@ impl Disk {
         self.0.0.lock().unwrap()
     }
 
-    /// Waits until `condition` holds. A test that hangs here has failed.
+    /// Waits until `condition` holds.
     fn wait_for(&self, condition: impl Fn(&State) -> bool) {
         let waited = self.0.1.wait_timeout_while(self.state(), HANGS_AFTER, |state| !condition(state));
         if waited.unwrap().1.timed_out() {
-            // The recorder writes when it is dropped, and that must not hang.
+            // Dropping the recorder flushes, which must not block.
             self.release();
             panic!("the disk never came to what the test waits for");
         }
@@ -69,7 +69,7 @@ impl Write for Disk {
         let mut state = changed.wait_while(state, |state| state.is_stuck).unwrap();
         let room = state.room_bytes.map_or(usize::MAX, |room| room - state.bytes);
         if room == 0 {
-            // Then there is room again, which must not help.
+            // The error must stay sticky even after space is freed.
             state.room_bytes = None;
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -149,7 +149,7 @@ fn the_order_of_lines_is_that_of_indices_and_times_whoever_records() {
         }
     });
     recorder.finish().unwrap();
-    // The reader refuses anything out of order, unmatched or repeated.
+    // The reader rejects reordered, unmatched or repeated events.
     let events = read(&path);
     assert!(events.iter().map(|event| event.index).eq(0..8 * 2 * EACH as u64));
 }
@@ -191,7 +191,7 @@ fn a_full_disk_is_an_error_of_every_later_call() {
 
 #[test]
 fn a_full_disk_is_noticed_without_any_flush_by_the_caller() {
-    // The device that is always full: a real file, a real error.
+    // `/dev/full` gives a real error from a real file.
     let directory = tempfile::tempdir().unwrap();
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let recorder = Recorder::with_sink(directory.path(), Box::new(full), MonotonicClock::start()).unwrap();
@@ -242,14 +242,14 @@ fn a_history_that_exists_is_never_overwritten() {
 
 #[test]
 fn recording_waits_for_a_slow_disk_instead_of_filling_the_memory() {
-    // Until the disk is released nothing can be written, so 200 MiB can be recorded only by keeping them in memory. How long the
-    // test watches decides how surely it sees a recorder that does so; one that waits can never fail it.
+    // While the disk is stalled, only an unbounded buffer could record 200 MiB. A longer watch detects that more
+    // reliably; a correct recorder passes for any duration.
     const WATCHED: Duration = Duration::from_millis(500);
     let disk = Disk::default();
     disk.state().is_stuck = true;
     let recorder = Arc::new(recorder_to(&disk));
     let (all_recorded, seen) = std::sync::mpsc::channel();
-    // Not a scoped thread: one that waits for ever must not hide the failure of this test.
+    // Not a scoped thread, so that a hang cannot hide the test's failure.
     let recording = std::thread::spawn({
         let recorder = Arc::clone(&recorder);
         move || {

@@ -144,7 +144,7 @@ fn compressed_files_are_read_to_their_end_or_refused() {
         let read = |packed: &[u8]| read_bytes(packed, "h.gz", &ReadOptions::default());
         assert_eq!(read(&whole).unwrap().history, expected);
         for end in 4..whole.len() {
-            // A whole first part is a file of its own.
+            // The complete first frame is a valid file by itself.
             if end != packed[0].len() {
                 let error = read(&whole[..end]).expect_err("torn").to_string();
                 assert!(error.starts_with("h.gz:1:1: expected a whole "), "{error}");
@@ -158,7 +158,7 @@ fn compressed_files_are_read_to_their_end_or_refused() {
     assert!(error.ends_with("found a zip archive or a spreadsheet. Unpack it first"), "{error}");
 }
 
-/// The examples of `docs/formats.md`: what is in a fence that names the notation of a history.
+/// Returns the code blocks of `docs/formats.md` that are marked with a history notation.
 fn documented_examples(page: &str) -> Vec<&str> {
     let fences: Vec<&str> = page.split("```").skip(1).step_by(2).collect();
     let examples = fences.iter().filter_map(|fence| fence.split_once('\n'));

@@ -1,4 +1,4 @@
-//! Nothing is lost: what was written is read again as the same, in both formats.
+//! Histories round-trip through JSON Lines and EDN.
 
 use labrys_history::{
     Details, Event, Format, History, MAX_DEPTH, ReadOptions, Value, read_bytes, read_value, write_edn,
@@ -99,7 +99,7 @@ proptest! {
 
 #[test]
 fn keys_are_the_same_after_a_tree_of_json() {
-    // Verdicts carry keys as trees. (A tree sorts the fields of objects, so a map would be the same but for its order.)
+    // Verdicts carry keys as `serde_json::Value`, which sorts object fields, so maps are left out.
     for text in [
         "nil",
         "7",
@@ -117,7 +117,7 @@ fn keys_are_the_same_after_a_tree_of_json() {
     }
 }
 
-/// A value nested exactly `depth` deep, in the forms that take the most room in JSON and in EDN.
+/// Returns a value of exactly this depth, in the forms that nest deepest in JSON and EDN.
 fn nested(depth: usize) -> Value {
     (0..depth).fold(Value::keyword("a b"), |inside, level| match level % 3 {
         0 => Value::map(vec![(Value::Int(0), inside)]),
@@ -144,7 +144,7 @@ fn a_value_one_deeper_is_refused_in_every_format_with_its_place() {
     event.value = nested(MAX_DEPTH + 1);
     for (text, format) in [(json_lines([&event]), Format::JsonLines), (edn([&event]), Format::Edn)] {
         let options = ReadOptions { format: Some(format), ..ReadOptions::default() };
-        // A line after it, so that this is not a torn last line.
+        // Add a line, so that the first is not a torn last line.
         let text = [text.clone(), text].concat();
         let error = read_bytes(&text, "deep", &options).expect_err("deeper than allowed").to_string();
         assert!(error.starts_with("deep:1:"), "{error}");

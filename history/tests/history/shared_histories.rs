@@ -1,4 +1,4 @@
-//! Other people's recorded histories, where they are at hand.
+//! Reads the external corpus in `../shared/histories`, which is not part of this repository.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ fn read(path: &Path) -> ReadReport {
     read_history(path, &ReadOptions::default()).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// How many events of each kind a text has, counted without any of our readers: the words behind `mark`.
+/// Counts the events of each kind independently of the readers, by the word after `mark`.
 fn counted_by_words(text: &str, mark: &str) -> [usize; 4] {
     let uncommented = text.lines().filter(|line| !line.trim_start().starts_with(';'));
     let mut counts = [0; 4];
@@ -38,7 +38,7 @@ fn counted_by_words(text: &str, mark: &str) -> [usize; 4] {
         for behind in line.split(mark).skip(1) {
             let word = behind.split(|c: char| !c.is_ascii_alphabetic()).find(|word| !word.is_empty());
             let kind = ["invoke", "ok", "fail", "info"].iter().position(|kind| Some(*kind) == word);
-            // Errors have a `:type` too, inside of a string.
+            // Errors may contain `:type` inside a string.
             if let Some(kind) = kind {
                 counts[kind] += 1;
             }
@@ -61,13 +61,13 @@ fn every_history_is_read_whole_and_is_the_same_after_both_of_our_formats() {
             "jepsen-log" => (0, "INFO  jepsen.util - "),
             "edn" => (1, ":type"),
             "json" => (2, "\"type\""),
-            // Its steps have no marks to count.
+            // This format has no event types.
             "awdit-text" => continue,
             other => panic!("the manifest has a new format: {other}"),
         };
         let report = read(&path);
         assert_eq!(report.format.name(), format, "{file}");
-        // Behind the mark of a log is the process, a number or a keyword, which is not a word of a kind.
+        // In a log, the process follows the mark. Remove `:nemesis`, so that the next word is the kind.
         let text = std::fs::read_to_string(&path).unwrap().replace("- :nemesis", "- ");
         assert_eq!(counted_by_reader(&report.history), counted_by_words(&text, mark), "{file}");
         let events = report.history.events();
@@ -93,7 +93,7 @@ fn elle_clis_json_and_its_translation_to_edn_say_the_same() {
         assert_eq!(json.len(), edn.len(), "{name}");
         for (json, edn) in json.iter().zip(&edn) {
             assert_eq!((json.kind, &json.process, &json.f), (edn.kind, &edn.process, &edn.f), "{name}");
-            // The keys of its registers are keywords in one and strings in the other.
+            // The keys are keywords in one file and strings in the other.
             let value = edn.value.to_string().replace(":x", "\"x\"");
             assert_eq!(json.value.to_string(), value, "{name}");
         }
@@ -105,7 +105,7 @@ fn a_log_of_jepsens_and_its_translation_to_edn_say_the_same() {
     for (edn, _) in files().into_iter().filter(|(path, _)| path.parent().unwrap().ends_with("jepsen-edn")) {
         let log =
             directory().join("porcupine/jepsen-log").join(edn.file_name().unwrap()).with_extension("log");
-        // The translator gave every retired process a new number; Jepsen had done so before.
+        // The translator renumbers crashed processes, but Jepsen had already done so.
         assert_eq!(read(&log).history.operations(), read(&edn).history.operations(), "{}", log.display());
     }
 }

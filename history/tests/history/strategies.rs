@@ -1,9 +1,9 @@
-//! What the property tests draw: any value, any event, any valid history.
+//! Proptest strategies for values, events and valid histories.
 
 use labrys_history::{Details, Event, EventKind, History, Process, Text, Value};
 use proptest::prelude::*;
 
-/// Any text, with a liking for what is special in one of the formats.
+/// Generates strings, biased towards characters that are special in some format.
 pub fn text() -> BoxedStrategy<String> {
     prop_oneof![
         4 => "[a-z][a-z-]{0,6}",
@@ -24,12 +24,12 @@ fn shared_text() -> impl Strategy<Value = Text> {
     text().prop_map(Text::from)
 }
 
-/// Integers beyond 64 bits, in the one form they have.
+/// Generates integers beyond 64 bits, in canonical form.
 fn big_integer() -> impl Strategy<Value = Value> {
     ("-?[1-9][0-9]{18,40}").prop_map(|digits| Value::integer(&digits).expect("these are digits"))
 }
 
-/// Any float but the NaNs that are not *the* NaN, whose payload no format keeps.
+/// Generates floats. NaN payloads are excluded, because no format keeps them.
 fn float() -> impl Strategy<Value = Value> {
     prop_oneof![
         any::<f64>().prop_map(|number| if number.is_nan() { f64::NAN } else { number }),
@@ -65,7 +65,7 @@ fn scalar() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// Any value, in the forms that [`Value`] promises.
+/// Generates values that satisfy the invariants of [`Value`].
 pub fn value() -> BoxedStrategy<Value> {
     scalar()
         .prop_recursive(4, 24, 4, |inside| {
@@ -87,7 +87,7 @@ fn kind() -> impl Strategy<Value = EventKind> {
     proptest::sample::select(vec![EventKind::Invoke, EventKind::Ok, EventKind::Fail, EventKind::Info])
 }
 
-/// Any event of the nemesis or the observer, about which histories have no rules.
+/// Generates nemesis and observer events, which are unconstrained.
 pub fn named_event() -> impl Strategy<Value = Event> {
     let extra = prop::collection::vec((shared_text(), value()), 0..3);
     (
@@ -109,12 +109,12 @@ pub fn named_event() -> impl Strategy<Value = Event> {
         })
 }
 
-/// Any event of any process; alone it is not a history.
+/// Generates single events of any process.
 pub fn event() -> impl Strategy<Value = Event> {
     (named_event(), prop::option::of(any::<u64>()), text()).prop_map(|(mut event, number, name)| {
         event.process = match number {
             Some(number) => Process::Client(number),
-            // A number in quotation marks is one.
+            // A numeric string would be read as a number.
             None if name.parse::<u64>().is_ok() => Process::nemesis(),
             None => Process::Named(name.into()),
         };
@@ -122,12 +122,10 @@ pub fn event() -> impl Strategy<Value = Event> {
     })
 }
 
-/// One step in the making of a history: who moves, how much time passes, how much the index skips, how it ends, and what
-/// is said.
+/// One step of a generated history: the process, the time delta, the index gap, the outcome and the payload.
 type Step = (u8, u32, u8, EventKind, Event);
 
-/// Any valid history of up to `most` events. Clients and the nemesis take turns at random; whoever ends with `info` comes
-/// back under a new number.
+/// Generates valid histories of up to `most` events. A client that ends with `info` continues under a new number.
 pub fn history(most: usize) -> impl Strategy<Value = History> {
     let step = (
         0_u8..6,

@@ -1,8 +1,8 @@
-//! How the tests read, and how they say what was read.
+//! Helpers for reading histories and formatting the result.
 
 use labrys_history::{Completion, Format, ReadError, ReadOptions, ReadReport, read_bytes};
 
-/// Reads a file called `h`, whose format shows.
+/// Reads `text` as a file named `h`, with format detection.
 pub fn read(text: &str) -> ReadReport {
     read_bytes(text.as_bytes(), "h", &ReadOptions::default())
         .unwrap_or_else(|error| panic!("{error}\n{text}"))
@@ -16,12 +16,12 @@ pub fn read_as(text: &str, format: Format) -> Result<ReadReport, ReadError> {
     read_bytes(text.as_bytes(), "h", &ReadOptions { format: Some(format), ..ReadOptions::default() })
 }
 
-/// The warnings with their places.
+/// Returns the warnings with their positions.
 pub fn warnings(report: &ReadReport) -> Vec<String> {
     report.warnings.iter().map(ToString::to_string).collect()
 }
 
-/// Each operation as `process f key value -> completion`.
+/// Formats each operation as `process f key value -> completion`.
 pub fn in_words(report: &ReadReport) -> Vec<String> {
     let word = |operation: &labrys_history::Operation| {
         let key = operation.key().map_or("-".to_owned(), ToString::to_string);
@@ -34,7 +34,7 @@ pub fn in_words(report: &ReadReport) -> Vec<String> {
     report.history.operations().iter().map(word).collect()
 }
 
-/// Each event as `process kind f value`.
+/// Formats each event as `process kind f value`.
 pub fn events_in_words(report: &ReadReport) -> Vec<String> {
     let events = report.history.events().iter();
     events.map(|event| format!("{} {} {} {}", event.process, event.kind, event.f, event.value)).collect()

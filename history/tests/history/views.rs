@@ -1,4 +1,4 @@
-//! What checkers and reports see of a history.
+//! Tests the views of a history that checkers and reports use.
 
 use labrys_history::{Completion, Event, EventKind, History, Operation, Problem, Process, Value};
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! What the operations of a history mean to a map.
+//! Interprets operations as calls on a map.
 
 use labrys_history::{Completion, Operation, Step, Value};
 
@@ -21,7 +21,7 @@ pub(super) fn stores_vector(operation: &Operation) -> bool {
     }
 }
 
-/// The steps of a transaction: its completion may have steps that its invocation has not.
+/// Returns the steps of a transaction, from its completion if it succeeded.
 pub(super) fn steps<'h>(operation: &Operation<'h>) -> &'h [Value] {
     let steps = match operation.completion() {
         Completion::Ok { value, .. } => value,
@@ -38,7 +38,7 @@ fn is_read(f: &Value) -> bool {
     matches!(f.as_text(), Some("read" | "r"))
 }
 
-/// All keys that an operation is on. None if it is of the wrong shape, which its meaning will say.
+/// Returns the keys of an operation. A malformed operation has none; [`of`] reports it.
 pub(super) fn keys(operation: &Operation) -> Vec<Value> {
     match operation.f() {
         "txn" => {
@@ -50,7 +50,7 @@ pub(super) fn keys(operation: &Operation) -> Vec<Value> {
     }
 }
 
-/// The key of an operation that has no other argument.
+/// Returns the key of an operation without a further argument.
 fn single_key(operation: &Operation) -> Value {
     match (operation.key(), operation.value().as_sequence()) {
         (Some(key), _) => key.clone(),
@@ -59,7 +59,7 @@ fn single_key(operation: &Operation) -> Value {
     }
 }
 
-/// Key and argument of an operation that has both.
+/// Returns the key and the argument of an operation that has both.
 fn argument(operation: &Operation) -> Option<(Value, Value)> {
     match (operation.key(), operation.value().as_sequence()) {
         (Some(key), _) => Some((key.clone(), operation.value().clone())),
@@ -100,8 +100,8 @@ pub(super) fn of(
     }
 }
 
-fn one(key: Value, does: RegisterCall) -> MapCall {
-    vec![MapStep { key, does }]
+fn one(key: Value, action: RegisterCall) -> MapCall {
+    vec![MapStep { key, action }]
 }
 
 fn get(operation: &Operation, has_vectors: bool) -> Meaning<MapCall> {
@@ -129,7 +129,7 @@ fn delete(operation: &Operation) -> Meaning<MapCall> {
 }
 
 fn cas(operation: &Operation, key: Value, expected: &Value, new: &Value) -> Meaning<MapCall> {
-    let does = match operation.completion() {
+    let action = match operation.completion() {
         Completion::Fail { error, .. } if shape::is_text(error, PRECONDITION_FAILED) => {
             RegisterCall::CasUnequal(expected.clone())
         }
@@ -141,7 +141,7 @@ fn cas(operation: &Operation, key: Value, expected: &Value, new: &Value) -> Mean
             );
         }
     };
-    Meaning::Completed(one(key, does))
+    Meaning::Completed(one(key, action))
 }
 
 fn transaction(model: &'static str, operation: &Operation) -> Result<Meaning<MapCall>, ModelError> {
@@ -159,14 +159,14 @@ fn transaction(model: &'static str, operation: &Operation) -> Result<Meaning<Map
     let mut call = MapCall::new();
     for step in steps.as_sequence().ok_or_else(wrong)? {
         let Some([f, key, value]) = step.as_sequence() else { return Err(wrong()) };
-        let does = match f.as_text() {
+        let action = match f.as_text() {
             Some("append") => RegisterCall::Append(value.clone()),
             _ if is_write(f) => RegisterCall::Write(value.clone()),
             _ if !is_read(f) => return Err(wrong()),
             _ if !is_completed => continue,
             _ => RegisterCall::Read(value.clone()),
         };
-        call.push(MapStep { key: key.clone(), does });
+        call.push(MapStep { key: key.clone(), action });
     }
     Ok(match (call.is_empty(), is_completed) {
         (true, _) => Meaning::Nothing,

@@ -1,31 +1,31 @@
-//! A map from keys to values, and its transactions: the models `kv` and `multi-register`, which differ in their names only.
+//! A key-value map with transactions. The models `kv` and `multi-register` differ only in name.
 //!
 //! | operation | completion | meaning |
 //! | --- | --- | --- |
-//! | `get k` | `ok v` | `k` had the value `v`; nil: none |
-//! | `get k` | `fail` with the error `not-found` | `k` had no value |
-//! | `put k v` | `ok` | `k` has the value `v` from then on; nil: none |
-//! | `append k v` | `ok` | a text gets `v` at its end, a vector `v` as its last element; no value becomes the text `v`, or the vector `[v]` |
-//! | `cas k [a b]` | `ok` | `k` had the value `a`, and has `b` from then on |
-//! | `cas k [a b]` | `fail` with the error `precondition-failed` | `k` had another value than `a` |
-//! | `delete k` | `ok` | `k` has no value from then on |
-//! | `cas k [a b]`, `delete k` | `fail` with the error `not-found` | `k` had no value |
-//! | `txn [[f k v] …]` | `ok [[f k v] …]` | all of these took effect at once, in this order; `f` is `read` (`r`), `write` (`w`) or `append` |
-//! | what reads | `info`, `fail` otherwise | nothing: nobody saw an answer |
-//! | what changes | `fail` otherwise | nothing: it did not happen |
-//! | what changes | `info` | the same as `ok` from some later time on, but what was read, or nothing |
+//! | `get k` | `ok v` | `k` held `v`; nil if it was absent |
+//! | `put k v` | `ok` | writes `v`; nil deletes `k` |
+//! | `append k v` | `ok` | appends to a string or a vector; an absent key becomes the string `v` or the vector `[v]` |
+//! | `cas k [a b]` | `ok` | replaces `a` with `b` |
+//! | `cas k [a b]` | `fail` with the error `precondition-failed` | `k` did not hold `a` |
+//! | `delete k` | `ok` | deletes `k` |
+//! | `get`, `cas`, `delete` | `fail` with the error `not-found` | `k` was absent |
+//! | `txn [[f k v] …]` | `ok [[f k v] …]` | atomically executes the steps; `f` is `read` (`r`), `write` (`w`) or `append` |
+//! | any | any other `fail` | no effect |
+//! | any | `info` | its writes may take effect at any later time; its reads are ignored |
 //!
-//! `read` and `write` are `get` and `put`, `remove` is `delete`. **Where the key is**: in the operation's key, if it has one (a file with
-//! `:key`, or independent keys); then the value is `v`, or `[a b]`. Otherwise in the value: `[k v]`, `[k [a b]]`, and of a `get` or `delete`
-//! `[k nil]` or just `k`; a `get` may return `v` or `[k v]`, but a `get k` only `v` if somebody writes vectors. Transactions have their keys in the
-//! value.
+//! `read`, `write` and `remove` are aliases of `get`, `put` and `delete`. The initial value is a map, or else the value
+//! of every key. It defaults to nil.
 //!
-//! The initial value is a map, or any other value, which every key then has: `""`, or nil unless given.
+//! # Keys
 //!
-//! # Parts
+//! If an operation has a key field, its value is `v` or `[a b]`. Otherwise the value includes the key: `[k v]` or `[k
+//! [a b]]`, and `[k nil]` or `k` for `get` and `delete`. A `get` may return `v` or `[k v]`; but if the history stores
+//! vectors, the result of `get k` is always `v`. Transactions carry their keys in their steps.
 //!
-//! Keys that no transaction of the history connects are independent, so a history in which every operation is on one key is split by
-//! key. If it has no transactions of several steps, each part is then a register that can be appended to.
+//! # Partitions
+//!
+//! Keys that no transaction connects are checked separately. If all operations touch one key each, every partition is a
+//! register with appends.
 
 mod meaning;
 mod parts;
@@ -38,50 +38,50 @@ use crate::model::{Meaning, Model, ModelError};
 use crate::persistent::Entries;
 use parts::Parts;
 
-/// A step of a call: a key, and what is done to it.
+/// One step of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MapStep {
     /// The key.
     pub key: Value,
-    /// What is done to it.
-    pub does: RegisterCall,
+    /// The call on the key's register.
+    pub action: RegisterCall,
 }
 
-/// A call: steps that take effect at once.
+/// A call: steps that take effect atomically.
 pub type MapCall = Vec<MapStep>;
 
 /// The models `kv` and `multi-register`.
 #[derive(Clone, Debug)]
 pub struct Map {
     name: &'static str,
-    /// The initial values that are not the usual one.
+    /// The initial values of individual keys.
     initial: Entries<Value, Value>,
     /// The initial value of all other keys.
-    usual: Value,
+    default_value: Value,
     /// Whether some operation stores a vector, so that a result `[k v]` may be a value.
     has_vectors: bool,
     parts: Parts,
 }
 
 impl Map {
-    /// A map with the initial values of the command line: a map, or the value of every key.
+    /// Returns a map with the value of `--initial`: a map, or the value of every key.
     #[must_use]
     pub fn new(initial: &Value) -> Map {
-        let (initial, usual) = match initial {
+        let (initial, default_value) = match initial {
             Value::Map(entries) => (entries.iter().cloned().collect(), Value::Nil),
-            usual => (Entries::new(), usual.clone()),
+            default_value => (Entries::new(), default_value.clone()),
         };
-        Map { name: "kv", initial, usual, has_vectors: false, parts: Parts::default() }
+        Map { name: "kv", initial, default_value, has_vectors: false, parts: Parts::default() }
     }
 
-    /// The same under the name `multi-register`.
+    /// Like [`Map::new`], but named `multi-register`.
     #[must_use]
     pub fn multi_register(initial: &Value) -> Map {
         Map { name: "multi-register", ..Map::new(initial) }
     }
 
     fn initial_of(&self, key: &Value) -> &Value {
-        self.initial.get(key).unwrap_or(&self.usual)
+        self.initial.get(key).unwrap_or(&self.default_value)
     }
 
     fn value_of<'s>(&'s self, state: &'s Entries<Value, Value>, key: &Value) -> &'s Value {
@@ -89,11 +89,11 @@ impl Map {
     }
 
     fn with_value(&self, state: &Entries<Value, Value>, key: &Value, value: Value) -> Entries<Value, Value> {
-        // States have what differs from the initial values, so that equal maps are equal states.
+        // A state stores only differences from the initial values, so that equal maps are equal states.
         if value == *self.initial_of(key) { state.without(key) } else { state.with(key.clone(), value) }
     }
 
-    /// The state after `steps`, or the first one that is not possible, with what its key holds.
+    /// Returns the state after `steps`, or the first illegal step and the value of its key.
     fn after<'c>(
         &self,
         state: &Entries<Value, Value>,
@@ -102,8 +102,8 @@ impl Map {
         let mut after = state.clone();
         for step in steps {
             let holds = self.value_of(&after, &step.key);
-            match step.does.after(holds) {
-                Some(_) if step.does.role().is_pure() => {}
+            match step.action.after(holds) {
+                Some(_) if step.action.role().is_pure() => {}
                 Some(value) => after = self.with_value(&after, &step.key, value),
                 None => return Err((step, holds.clone())),
             }
@@ -138,15 +138,15 @@ impl Model for Map {
     }
 
     fn refusal(&self, state: &Self::State, call: &MapCall) -> String {
-        let Err((MapStep { key, does }, holds)) = self.after(state, call) else { return String::new() };
-        format!("{} under {key}, but the map has {holds} there", does.did())
+        let Err((MapStep { key, action }, holds)) = self.after(state, call) else { return String::new() };
+        format!("{} under {key}, but the map has {holds} there", action.did())
     }
 
     fn is_pure(&self, call: &MapCall) -> bool {
-        call.iter().all(|step| step.does.role().is_pure())
+        call.iter().all(|step| step.action.role().is_pure())
     }
 
-    /// Without appending a key has its initial value or one that is written.
+    /// Without appends, a key holds its initial value or a written one.
     fn is_finite(&self) -> bool {
         self.parts.are_finite()
     }
@@ -157,11 +157,11 @@ impl Model for Map {
 
     fn role<'c>(&self, call: &'c MapCall) -> Option<Role<'c>> {
         let [step] = call.as_slice() else { return None };
-        Some(step.does.role())
+        Some(step.action.role())
     }
 
     fn heap_bytes(&self, state: &Self::State) -> usize {
-        // What changed last is not known; of a map with one entry it is that.
+        // The entry that changed last is known only if there is just one.
         let text = match state.first() {
             Some((_, Value::String(text))) if state.len() == 1 => text.len(),
             Some((_, Value::Vector(elements))) if state.len() == 1 => size_of_val(&**elements),
@@ -185,16 +185,16 @@ impl Model for Map {
             entries = entries.with(key.clone(), value.clone());
         }
         let entries = entries.iter().map(|(key, value)| format!("{key} = {value}"));
-        match (shape::list_in_words(entries), &self.usual) {
+        match (shape::list_in_words(entries), &self.default_value) {
             (entries, Value::Nil) => format!("map = {entries}"),
-            (entries, usual) => format!("map = {entries}, other keys = {usual}"),
+            (entries, default_value) => format!("map = {entries}, other keys = {default_value}"),
         }
     }
 }
 
 fn describe_step(step: &MapStep) -> String {
     let key = &step.key;
-    match &step.does {
+    match &step.action {
         RegisterCall::Read(value) => format!("get {key} → {value}"),
         RegisterCall::Write(Value::Nil) => format!("delete {key}"),
         RegisterCall::Write(value) => format!("put {key} {value}"),

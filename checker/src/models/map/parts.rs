@@ -1,4 +1,4 @@
-//! Which keys of a history hang together.
+//! Partitions a map into the groups of keys that transactions connect.
 
 use std::sync::Arc;
 
@@ -8,25 +8,25 @@ use rustc_hash::FxHashMap;
 use super::meaning;
 use crate::models::shape;
 
-/// Parts of more keys than this are named after the least.
+/// Larger partitions are named after their least key.
 const KEYS_IN_NAME: usize = 8;
 
-/// The parts of the map that a history never connects.
+/// The partitions of a map.
 ///
-/// Operations on different parts commute, and what one returns depends on its own part only: the map is the product of its parts,
-/// and locality lets each be checked by itself.
+/// Operations on different partitions commute, and each result depends only on its own partition. So the map is the
+/// product of its partitions, and by locality each can be checked separately.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Parts {
-    /// The name of each key's part; none if the history was not looked at.
+    /// The name of each key's partition; `None` until the model is prepared.
     names: Option<Arc<FxHashMap<Value, Value>>>,
-    /// If each part is one key, and all have the same initial value: that.
+    /// The common initial value, if every partition is a single key and all start with the same value.
     registers: Option<Value>,
     has_append: bool,
 }
 
 impl Parts {
     pub(super) fn of<'m>(operations: &[Operation], initial_of: impl Fn(&Value) -> &'m Value) -> Parts {
-        let mut connected = Connected::default();
+        let mut connected = UnionFind::default();
         for operation in operations {
             connected.connect(&meaning::keys(operation));
         }
@@ -50,7 +50,7 @@ impl Parts {
         shape::part_within(outer, part)
     }
 
-    /// The initial value of each part, if each is a register.
+    /// Returns the common initial value, if every partition is a register.
     pub(super) fn initial_of_registers(&self) -> Option<&Value> {
         self.registers.as_ref()
     }
@@ -70,14 +70,14 @@ fn appends(operation: &Operation) -> bool {
     }
 }
 
-/// Keys and which of them were connected (union-find).
+/// Union-find over keys.
 #[derive(Default)]
-struct Connected {
+struct UnionFind {
     positions: FxHashMap<Value, usize>,
     parents: Vec<usize>,
 }
 
-impl Connected {
+impl UnionFind {
     fn connect(&mut self, keys: &[Value]) {
         let mut first = None;
         for key in keys {
@@ -100,7 +100,7 @@ impl Connected {
         position
     }
 
-    /// The name of each key's part: the key itself if it is alone, or the keys, as a vector.
+    /// Returns the name of each key's partition: the key itself if it is alone, or else a vector of the keys.
     fn names(mut self) -> FxHashMap<Value, Value> {
         let positions = std::mem::take(&mut self.positions);
         let mut by_part: Vec<(usize, Value)> =

@@ -1,4 +1,4 @@
-//! The models `kv` and `multi-register` against maps that share nothing with them.
+//! Tests `kv` and `multi-register` against independent implementations.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 struct Texts<const EMPTY: bool, const KEYS: i64, const MANY: bool = false>;
 
 impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPTY, KEYS, MANY> {
-    /// The keys that are not as they were at first.
+    /// The keys that differ from their initial value.
     type State = BTreeMap<Value, Value>;
     const NAME: &'static str = "kv";
 
@@ -78,7 +78,7 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
                 }
                 answers
             }
-            // Without an error, a failure does not say why.
+            // A failure without an error observes nothing.
             ("cas", Some([expected, new])) if *expected == holds => {
                 vec![(done, with(new.clone())), (Answer::Fail(""), state.clone())]
             }

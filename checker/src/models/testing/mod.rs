@@ -1,8 +1,11 @@
-//! What is asked of every model, in the tests at the end of its file: it must agree with an [`Object`] that shares nothing with it, by brute
-//! force, and what it says of itself must be true.
+//! The test that every model runs: it must agree with brute force over an independent [`Object`], and the properties
+//! that it declares must hold.
 //!
-//! `LABRYS_CHECKER_HISTORIES=1000000 cargo test --release -p labrys-checker --lib models:: -- --nocapture` for the large number, with the
-//! counts of what was checked.
+//! For a longer run with counts:
+//!
+//! ```sh
+//! LABRYS_CHECKER_HISTORIES=1000000 cargo test --release -p labrys-checker --lib models:: -- --nocapture
+//! ```
 
 mod object;
 
@@ -22,14 +25,14 @@ use crate::models;
 use crate::removal::Removal;
 use crate::verdict::Validity;
 
-/// The number of random histories per model, if the environment does not say otherwise.
+/// The default number of random histories per model.
 const HISTORIES: u64 = 4_000;
 
 fn rng_of<O: Object>(number: u64) -> Rng {
     Seed(0x0b1e).fork(O::NAME).fork_index(number).rng()
 }
 
-/// The operations as `model` reads them, all in one part. One that is in flight at the end has its result, but no end.
+/// Interprets `ops` as a single partition. Pending operations keep their results but have no completion.
 fn operations_on<'m>(model: &'m dyn linearizable::AnyModel, ops: &[Op]) -> Operations<'m> {
     let mut operations = Operations::on(model);
     operations.extend(&recorded(ops).operations()).unwrap();
@@ -39,13 +42,13 @@ fn operations_on<'m>(model: &'m dyn linearizable::AnyModel, ops: &[Op]) -> Opera
     operations
 }
 
-/// Checks one history in all ways, and fails unless all are right.
-fn assert_right<O: Object>(number: u64, seen: &mut Seen) {
+/// Checks one random history with several algorithms, and compares each with brute force.
+fn check_history<O: Object>(number: u64, coverage: &mut Coverage) {
     let mut rng = rng_of::<O>(number);
     let (initial, start) = O::start(&mut rng);
     let ops = random_history::<O>(&start, O::OPERATIONS, &mut rng);
     let expected = is_linearizable::<O>(&start, &ops);
-    seen.note(&ops, expected);
+    coverage.note(&ops, expected);
     let context = || format!("{} {number}, {initial}, {expected}: {ops:#?}", O::NAME);
 
     let all = Context { all: true, linearization: true, ..Context::default() };
@@ -59,19 +62,19 @@ fn assert_right<O: Object>(number: u64, seen: &mut Seen) {
 
     let reading = checker.model.prepared(&operations);
     let model = reading.as_deref().unwrap_or(&*checker.model);
-    assert_part_is_right::<O>(model, &start, part_of(model, &ops, &mut rng), number, seen);
+    check_partition::<O>(model, &start, part_of(model, &ops, &mut rng), number, coverage);
 }
 
-/// The ways to decide a part.
+/// The algorithms that are tested besides `Auto`.
 const ALGORITHMS: [Algorithm; 3] = [Algorithm::General, Algorithm::DepthFirst, Algorithm::BreadthFirst];
 
-/// Checks one part as a search for counterexamples has it: some operations are in flight at its end.
-fn assert_part_is_right<O: Object>(
+/// Checks one partition with some operations pending, as the search for counterexamples does.
+fn check_partition<O: Object>(
     model: &dyn linearizable::AnyModel,
     start: &O::State,
     mut part: Vec<Op>,
     number: u64,
-    seen: &mut Seen,
+    coverage: &mut Coverage,
 ) {
     let mut rng = Seed(0x0b1f).fork(O::NAME).fork_index(number).rng();
     let in_flight = [0.0, 0.3][rng.random_range(0..2)];
@@ -100,20 +103,20 @@ fn assert_part_is_right<O: Object>(
     let bonds = Bonds::of(&Removal::of(&model, &intervals), intervals.len());
     let first = (0..intervals.len() as u32).filter(|_| expected);
     for removed in first.filter_map(|first| bonds.removed_with(vec![first])) {
-        seen.reduced += 1;
+        coverage.reduced += 1;
         let rest = without(&part, &intervals, &removed);
         assert!(is_linearizable::<O>(start, &rest), "{}: {rest:#?} of {part:#?}", O::NAME);
     }
 }
 
-/// The operations on the part of a random one.
+/// Returns the operations of a random partition.
 fn part_of(model: &dyn linearizable::AnyModel, ops: &[Op], rng: &mut Rng) -> Vec<Op> {
     let part_of = |op: &Op| model.partition(&recorded(std::slice::from_ref(op)).operations()[0]);
     let part = part_of(&ops[rng.random_range(0..ops.len())]);
     ops.iter().filter(|op| part_of(op) == part).cloned().collect()
 }
 
-/// The operations but those whose intervals are removed.
+/// Returns the operations whose intervals are not marked in `removed`.
 fn without<C>(ops: &[Op], intervals: &[Interval<C>], removed: &[bool]) -> Vec<Op> {
     let is_out = |position: u64| {
         intervals.iter().zip(removed).any(|(interval, removed)| *removed && interval.operation == position)
@@ -121,19 +124,19 @@ fn without<C>(ops: &[Op], intervals: &[Interval<C>], removed: &[bool]) -> Vec<Op
     (0..).zip(ops).filter(|&(position, _)| !is_out(position)).map(|(_, op)| op.clone()).collect()
 }
 
-/// What the histories had, so that a generator that never makes something is noticed.
+/// Coverage counters, which expose a generator that never produces some case.
 #[derive(Default)]
-struct Seen {
+struct Coverage {
     valid: u64,
     invalid: u64,
     ties: u64,
-    /// What was taken out of linearizable histories.
+    /// The number of removals from linearizable histories that were tested.
     reduced: u64,
-    /// Functions with how they ended, in valid histories.
+    /// The functions and outcomes in valid histories.
     outcomes: BTreeSet<String>,
 }
 
-impl Seen {
+impl Coverage {
     fn note(&mut self, ops: &[Op], is_valid: bool) {
         *if is_valid { &mut self.valid } else { &mut self.invalid } += 1;
         self.ties += u64::from(ops.iter().any(|a| ops.iter().any(|b| a.completed == b.invoked)));
@@ -148,30 +151,29 @@ impl Seen {
     }
 }
 
-/// Checks the random histories of an object. `outcomes`: those that valid histories must have had, besides `timed-out` ones: functions that
-/// were both `ok` and `info`, and functions with errors.
+/// Checks random histories of `O` against brute force. `outcomes` lists what valid histories must cover, apart from
+/// timeouts: `f` for both `ok` and `info`, or `f error`.
 pub fn agrees_with_brute_force<O: Object>(outcomes: &str) {
-    let mut seen = Seen::default();
+    let mut coverage = Coverage::default();
     let histories = histories(HISTORIES);
     for number in 0..histories {
-        assert_right::<O>(number, &mut seen);
+        check_history::<O>(number, &mut coverage);
     }
-    (0..300).for_each(assert_statements::<O>);
-    let Seen { valid, invalid, ties, reduced, .. } = seen;
+    (0..300).for_each(assert_declared_properties::<O>);
+    let Coverage { valid, invalid, ties, reduced, .. } = coverage;
     let line = format!("{}: {valid} valid, {invalid} invalid, {ties} with ties, {reduced} reduced", O::NAME);
     println!("{line}");
     assert!(valid.min(invalid) * 20 > histories && ties * 10 > histories, "{line}");
-    seen.outcomes.retain(|outcome| !outcome.ends_with(object::TIMED_OUT));
+    coverage.outcomes.retain(|outcome| !outcome.ends_with(object::TIMED_OUT));
     let both = |f: &str| vec![format!("{f} info"), format!("{f} ok")];
     let named = |outcome: &str| if outcome.contains(' ') { vec![outcome.to_owned()] } else { both(outcome) };
     let expected: BTreeSet<String> = outcomes.split(", ").flat_map(named).collect();
-    assert_eq!(seen.outcomes, expected);
+    assert_eq!(coverage.outcomes, expected);
 }
 
-/// Fails unless what the model says of itself is true of the calls of a history and of states that they lead to: calls that are said to be pure leave every
-/// state in which they are legal; those that are said to be past are refused from then on, whatever else is called; and a model that is said to be finite
-/// has few states, however often calls are repeated.
-fn assert_statements<O: Object>(number: u64) {
+/// Asserts the model's declared properties on states that a random history reaches: pure calls change no state,
+/// unreachable calls stay illegal, and a finite model has few states.
+fn assert_declared_properties<O: Object>(number: u64) {
     let mut rng = rng_of::<O>(number);
     let (initial, start) = O::start(&mut rng);
     let ops = random_history::<O>(&start, 12, &mut rng);
@@ -202,16 +204,16 @@ fn assert_statements<O: Object>(number: u64) {
     }
     if model.is_finite() {
         calls.truncate(6);
-        let mut met = HashSet::from([model.init()]);
+        let mut visited = HashSet::from([model.init()]);
         let mut open = vec![model.init()];
         while let Some(state) = open.pop() {
             open.extend(
                 calls
                     .iter()
                     .filter_map(|call| model.step(&state, call))
-                    .filter(|after| met.insert(after.clone())),
+                    .filter(|after| visited.insert(after.clone())),
             );
-            assert!(met.len() <= 1_000, "{ops:#?}");
+            assert!(visited.len() <= 1_000, "{ops:#?}");
         }
     }
 }

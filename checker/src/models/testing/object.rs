@@ -1,9 +1,8 @@
-//! A second opinion on sequential specifications: objects that answer calls, written without the checker's models.
+//! Sequential objects that are implemented independently of the checker's models.
 //!
-//! A model is asked whether a call *with its result* is legal. An [`Object`] here is asked the other way round: which answers
-//! it could give to a call. From the same object come random histories, and the oracle that checks them by trying every order
-//! of whole operations, functions and values as they stand in a history file. So what the model makes of a completion is tested too,
-//! and the parts that it splits a history into, since the oracle splits nothing.
+//! A model decides whether a call *with its result* is legal; an [`Object`] lists the possible responses to a call. It
+//! generates random histories, and is the oracle that checks them by trying every order. The oracle reads whole
+//! operations and never partitions, so it also tests [`crate::Model::meaning`] and [`crate::Model::partition`].
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -12,15 +11,15 @@ use labrys_history::{Event, EventKind, Operation, OrderBy, Process, Value};
 use labrys_seed::Rng;
 use rand::Rng as _;
 
-/// What an object answers.
+/// An object's response.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answer {
     Ok(Value),
-    /// With this error; without one if it is empty.
+    /// A failure with this error, or without one if it is empty.
     Fail(&'static str),
 }
 
-/// A call as it stands in a history.
+/// An invocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Called {
     pub process: u64,
@@ -33,27 +32,27 @@ pub struct Called {
 pub trait Object {
     type State: Clone + Debug;
 
-    /// The name of its model in the table of models.
+    /// The name of the model under test.
     const NAME: &'static str;
-    /// The most operations of a history that is tried by brute force.
+    /// The maximum length of a history for brute force.
     const OPERATIONS: usize = 6;
 
-    /// An initial state, as the command line would say it, and as this object has it.
+    /// Returns a random initial state, both as `--initial` and in the object's representation.
     fn start(rng: &mut Rng) -> (Value, Self::State);
 
-    /// A random call; its process is set already.
+    /// Returns a random call of `process`.
     fn call(rng: &mut Rng, process: u64) -> Called;
 
-    /// Every answer that it may give in `state`, with the state after; none if the call blocks.
+    /// Returns every possible response in `state`, with the next state. Empty if the call blocks.
     fn answers(state: &Self::State, call: &Called) -> Vec<(Answer, Self::State)>;
 
-    /// The states after a call whose answer nobody saw.
+    /// Returns the possible states after a call whose response is unknown.
     fn effects(state: &Self::State, call: &Called) -> Vec<Self::State> {
         Self::answers(state, call).into_iter().map(|(_, state)| state).collect()
     }
 }
 
-/// An error that says nothing about the state.
+/// An error that implies nothing about the state.
 pub const TIMED_OUT: &str = "timed-out";
 
 /// How an operation ended.
@@ -69,7 +68,7 @@ pub struct Op {
     pub call: Called,
     pub outcome: Outcome,
     pub invoked: u64,
-    /// `u64::MAX`: it is in flight at the end of the history, which may leave it out, and known by what it returned later.
+    /// `u64::MAX` if the operation is pending at the end of the history: it is optional, but its result is known.
     pub completed: u64,
 }
 
@@ -78,7 +77,7 @@ impl Op {
         self.outcome == Outcome::Crashed || self.completed == u64::MAX
     }
 
-    /// Whether it must have ended before `other` began.
+    /// Returns whether this operation precedes `other` in real time.
     fn precedes(&self, other: &Op) -> bool {
         !self.is_optional() && self.completed < other.invoked
     }
@@ -95,7 +94,7 @@ impl Op {
     }
 }
 
-/// Whether some order of all operations (crashed ones may be left out) is what the object could have done in real time.
+/// Decides linearizability by trying every order. Crashed operations are optional.
 pub fn is_linearizable<O: Object>(start: &O::State, ops: &[Op]) -> bool {
     extend::<O>(start, ops, 0)
 }
@@ -116,7 +115,7 @@ fn extend<O: Object>(state: &O::State, ops: &[Op], placed: u32) -> bool {
     })
 }
 
-/// Fails unless `order` (positions) is what the object could have done in real time, with all of `needed`.
+/// Asserts that the positions in `order` are a linearization and include all of `needed`.
 pub fn assert_linearization<O: Object>(start: &O::State, ops: &[Op], order: &[usize], needed: &[usize]) {
     let mut states = vec![start.clone()];
     for (at, &position) in order.iter().enumerate() {
@@ -130,7 +129,7 @@ pub fn assert_linearization<O: Object>(start: &O::State, ops: &[Op], order: &[us
     assert_eq!(missing, None, "{order:?}: {ops:#?}");
 }
 
-/// The events of operations, an invocation and a completion each.
+/// The invocation and the completion of each operation.
 pub struct Recorded(Vec<(Event, Event)>);
 
 impl Recorded {
@@ -144,7 +143,7 @@ impl Recorded {
     }
 }
 
-/// The operations as a history has them. The operation at position p is invoked at index p, and completes at 1000 + p.
+/// Converts `ops` to events. The operation at position p is invoked at index p, and completes at index 1000 + p.
 pub fn recorded(ops: &[Op]) -> Recorded {
     let recorded = ops.iter().enumerate().map(|(position, op)| {
         let event = |index, time_ns, kind, value: &Value| Event {
@@ -164,13 +163,13 @@ pub fn recorded(ops: &[Op]) -> Recorded {
     Recorded(recorded.collect())
 }
 
-/// A history of at most `most` operations, by an object that exists, and then spoilt a little or not.
+/// Generates a linearizable history of at most `most` operations, then applies up to four random mutations.
 pub fn random_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng) -> Vec<Op> {
     let mut ops = linearizable_history::<O>(start, most, rng);
     for _ in 0..[0, 0, 1, 2, 4][rng.random_range(0..5)] {
-        spoil::<O>(start, &mut ops, rng);
+        mutate::<O>(start, &mut ops, rng);
     }
-    pull_apart(&mut ops);
+    separate_ties(&mut ops);
     ops
 }
 
@@ -193,7 +192,7 @@ fn linearizable_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng)
     let mut state = start.clone();
     let mut next_process: BTreeMap<u64, u64> = BTreeMap::new();
     let ops = moments.into_iter().map(|(_, client, invoked, completed)| {
-        // A client that crashed goes on as another process.
+        // A client that crashed continues as a new process.
         let process = client + 10 * next_process.get(&client).copied().unwrap_or(0);
         let call = O::call(rng, process);
         let mut answers = O::answers(&state, &call);
@@ -219,8 +218,8 @@ fn linearizable_history<O: Object>(start: &O::State, most: usize, rng: &mut Rng)
     ops.collect()
 }
 
-/// Moves what a client does at the very time at which it ended something: sequences within an instant are tested in `order`.
-fn pull_apart(ops: &mut [Op]) {
+/// Delays invocations that tie with a completion of the same client. Such ties are tested with the history's order.
+fn separate_ties(ops: &mut [Op]) {
     for later in 1..ops.len() {
         let touches = |ops: &[Op]| {
             let (before, op) = (&ops[..later], &ops[later]);
@@ -233,8 +232,8 @@ fn pull_apart(ops: &mut [Op]) {
     }
 }
 
-/// Spoils one operation: another answer, another call, another interval.
-fn spoil<O: Object>(start: &O::State, ops: &mut [Op], rng: &mut Rng) {
+/// Changes the response, the call or the interval of a random operation.
+fn mutate<O: Object>(start: &O::State, ops: &mut [Op], rng: &mut Rng) {
     let position = rng.random_range(0..ops.len());
     let op = &mut ops[position];
     match rng.random_range(0..4) {
@@ -259,7 +258,7 @@ fn spoil<O: Object>(start: &O::State, ops: &mut [Op], rng: &mut Rng) {
     }
 }
 
-/// A state that a few calls lead to.
+/// Returns the state after a few random calls.
 pub fn random_state<O: Object>(start: &O::State, rng: &mut Rng) -> O::State {
     let mut state = start.clone();
     for _ in 0..rng.random_range(0..6) {

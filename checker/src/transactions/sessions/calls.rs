@@ -68,7 +68,7 @@ impl<'h> Calls<'h> {
                 calls.calls.push(None);
                 continue;
             };
-            let (read, written) = match step.does {
+            let (read, written) = match step.action {
                 RegisterCall::Read(value) => (Some(value), None),
                 RegisterCall::Write(value) => (None, Some(value)),
                 RegisterCall::Cas { expected, new } if expected == new => (Some(expected), None),
@@ -217,7 +217,7 @@ fn meanings(model: &str, initial: &Initial, operations: &[Operation<'_>]) -> Res
         let step = |operation: &Operation<'_>| -> Result<Step, ModelError> {
             let key = operation.key().cloned().unwrap_or_default();
             let call = register.meaning(operation)?.call();
-            Ok(call.map(|(is_known, does)| (is_known, MapStep { key, does })))
+            Ok(call.map(|(is_known, action)| (is_known, MapStep { key, action })))
         };
         return operations.iter().map(step).collect();
     }

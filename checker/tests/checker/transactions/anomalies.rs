@@ -235,7 +235,7 @@ fn a_value_that_is_written_twice_is_refused() {
     let error = check(&history, &config).unwrap_err().to_string();
     assert_eq!(
         error,
-        "event 1: txn of the model rw-register wants values that are unique per key, but has 1, which event 0 writes too"
+        "event 1: `txn` of the model rw-register: expected values that are unique per key, found 1, which event 0 writes too"
     );
     // A retry after a failure is not a duplicate write.
     assert_eq!(registers("wx1 fail; wx1; rx1", Assumption::Nothing).validity, Validity::Valid);

@@ -58,7 +58,7 @@ fn a_transaction_that_sees_one_effect_of_another_one_sees_all() {
 }
 
 #[test]
-fn a_transaction_sees_what_caused_what_it_sees() {
+fn visibility_is_causally_closed() {
     let text = "0: wx1; 0: wx2; 1: rx2 wy1; 2: ry1 rx1";
     let holding = ["causal-cerone", "strong-session-read-atomic"];
     assert_levels(REGISTERS, text, &holding, &["strong-session-causal"], &[]);
@@ -168,7 +168,7 @@ fn a_violation_that_no_anomaly_shows_is_explained() {
     );
 }
 
-/// The files in a directory and below it; none if it is not there.
+/// Returns the files below a directory, recursively.
 fn files(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten();
     let paths = entries.map(|entry| entry.expect("a directory can be read").path());

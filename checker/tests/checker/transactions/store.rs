@@ -199,7 +199,7 @@ fn a_store_shows_no_anomaly_that_its_level_forbids() {
 }
 
 #[test]
-fn a_store_shows_the_anomalies_of_its_level_where_a_stronger_one_is_asked_for() {
+fn a_store_shows_the_anomalies_of_its_level_when_checked_at_a_stronger_one() {
     let number = histories(10_000);
     for data in DataModel::ALL {
         for (store, asked) in [

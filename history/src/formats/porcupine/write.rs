@@ -12,11 +12,11 @@ use serde::Serialize;
 use crate::write::{CHUNK_BYTES, WriteError};
 use crate::{Event, EventKind, Format, History, OrderBy, Process, Text, Value};
 
-/// The greatest number that Go's `int` and `int64` have.
+/// The maximum of Go's `int64`.
 const GO_MAX: u64 = i64::MAX as u64;
 
-/// Writes the operations of `history`, in order of invocation, one a line; gives the number of events that are part of
-/// none, which are not written.
+/// Writes the operations of `history` in invocation order, one per line. Returns the number of omitted events, which
+/// belong to no operation.
 pub(crate) fn write(out: &mut dyn Write, history: &History) -> Result<u64, WriteError> {
     let events = history.events();
     let moments = moments(history);
@@ -49,15 +49,15 @@ fn check(client: u64, time_ns: u64, index: u64) -> Result<(), WriteError> {
     for (what, number) in [("process", client), ("time", time_ns)] {
         if number > GO_MAX {
             let message =
-                format!("event {index}: the {what} {number} is beyond 2^63 - 1, Go's greatest number");
-            return Err(WriteError::CannotSay { format: Format::Porcupine, message });
+                format!("event {index}: the {what} {number} exceeds 2^63 - 1, the maximum of Go's int64");
+            return Err(WriteError::Unrepresentable { format: Format::Porcupine, message });
         }
     }
     Ok(())
 }
 
-/// The times to write, which are all that Porcupine looks at: those of the events, but later where they would hide that one operation
-/// completed before another one was invoked.
+/// Returns the timestamp to write for each event. Porcupine orders by time alone, so an invocation is delayed if a tie
+/// would hide that it followed a completion.
 fn moments(history: &History) -> Vec<u64> {
     let events = history.events();
     if history.order_by() == OrderBy::Time {
@@ -77,7 +77,8 @@ fn moments(history: &History) -> Vec<u64> {
     events.iter().map(moment).collect()
 }
 
-/// Each invocation with its client and completion, by position, in order of invocation. Clients without a number get one.
+/// Returns each operation's client and the positions of its events, in invocation order. Named clients get fresh
+/// numbers.
 fn operations(events: &[Event]) -> Vec<(u64, usize, Option<usize>)> {
     let mut operations = Vec::with_capacity(events.len() / 2);
     let mut open: FxHashMap<&Process, usize> = FxHashMap::default();
@@ -104,7 +105,7 @@ fn operations(events: &[Event]) -> Vec<(u64, usize, Option<usize>)> {
     operations
 }
 
-/// What Go reads into a `porcupine.Operation`.
+/// The JSON form of `porcupine.Operation`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Operation<'a> {
@@ -135,32 +136,32 @@ struct Output<'a> {
 
 #[derive(Serialize)]
 struct Metadata<'a> {
-    labrys: Ours<'a>,
+    labrys: LabrysMetadata<'a>,
 }
 
-/// What Porcupine has no word for.
+/// Metadata that Porcupine has no fields for, so that the history round-trips.
 #[derive(Serialize)]
-struct Ours<'a> {
+struct LabrysMetadata<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<u64>,
-    /// Null if the history ends while the operation is open.
+    /// Null if the operation never completed.
     #[serde(skip_serializing_if = "Option::is_none")]
     completed_index: Option<Option<u64>>,
-    /// The name of a client without a number.
+    /// The name of a named client.
     #[serde(skip_serializing_if = "Option::is_none")]
     process: Option<&'a Text>,
-    /// When it was invoked, if the call says another time.
+    /// The invocation's time, if it differs from `Call`.
     #[serde(skip_serializing_if = "Option::is_none")]
     time_ns: Option<u64>,
-    /// The error of the invocation, which is a strange place for one.
+    /// The invocation's error, which is unusual but possible.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'a Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     extra: Option<&'a [(Text, Value)]>,
-    /// When it completed, if the return says another time: when a client gave up.
+    /// The completion's time, if it differs from `Return`, e.g. when a client gave up.
     #[serde(skip_serializing_if = "Option::is_none")]
     completed_time_ns: Option<u64>,
-    /// The key of the completion, none or one, if it is not that of the invocation.
+    /// The completion's key as zero or one element, if it differs from the invocation's.
     #[serde(skip_serializing_if = "Option::is_none")]
     completed_key: Option<&'a [Value]>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -168,8 +169,8 @@ struct Ours<'a> {
 }
 
 impl<'a> Operation<'a> {
-    /// The operation between two events, each with the time to write for it. `end_ns` is behind the last event of the history. If
-    /// `is_recorded`, the order of the events is to be read again.
+    /// Builds an operation from its events and their output timestamps. `end_ns` is after the last event. With
+    /// `is_recorded`, the indexes are kept so that the event order round-trips.
     fn of(
         client_id: u64,
         (invocation, called_ns): (&'a Event, u64),
@@ -182,7 +183,7 @@ impl<'a> Operation<'a> {
         let is_other_time = |(event, returned_ns): &(&Event, u64)| {
             event.kind == EventKind::Info || event.time_ns != *returned_ns
         };
-        let labrys = Ours {
+        let labrys = LabrysMetadata {
             index: is_recorded.then_some(invocation.index),
             completed_index: (is_recorded || completed.is_none())
                 .then_some(completed.map(|event| event.index)),
