@@ -1,80 +1,21 @@
 //! [`check`] runs a list of checkers on a history and combines their verdicts.
 
-use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use labrys_history::{History, Process};
-use thiserror::Error;
 
 use crate::budget::Budget;
+use crate::checker::{CheckError, Checker, Context, bug_report};
+use crate::initial::{FromInitial, Initial};
 use crate::invariants::{
     Available, FINAL_READS, FaultCoverage, FaultsOverlapped, LeasesLast, NO_CRASHES, NODE_INVARIANTS,
     ONE_LEADER_PER_TERM, RECOVERY, REPLICAS_AGREE, RUN_COMPLETED, RecordedFinding,
 };
-use crate::linearizable::{Algorithm, FromInitial, Initial};
-use crate::model::ModelError;
 use crate::models::{self, ModelChoiceError};
 use crate::observer::applied_faults;
 use crate::specifications::Specification;
 use crate::statistics::Statistics;
 use crate::verdict::{CheckVerdict, Validity, Verdict};
-
-/// Checks one property of a history. Equal inputs give equal verdicts, unless the budget runs out.
-pub trait Checker: Send + Sync {
-    /// Returns the checker's name in verdicts, e.g. `linearizable`.
-    fn name(&self) -> &str;
-
-    /// Checks `history`.
-    ///
-    /// # Errors
-    /// Fails if the checker cannot interpret the history. That is a usage error, never a violation.
-    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError>;
-}
-
-/// The limits and options that all checkers share.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Context<'a> {
-    /// The time and memory limits.
-    pub budget: Budget<'a>,
-    /// Whether to check every partition, even after one is invalid.
-    pub all: bool,
-    /// The algorithm for linearizability. It does not affect the verdict.
-    pub algorithm: Algorithm,
-    /// Whether to include a linearization of each valid partition
-    /// ([`crate::verdict::PartitionVerdict::linearization`]).
-    pub linearization: bool,
-}
-
-/// The history cannot be checked as requested. This is exit code 254, not a violation.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum CheckError {
-    /// The model cannot interpret an operation.
-    #[error(transparent)]
-    Model(#[from] ModelError),
-    /// The model is unknown, or the initial value does not suit it.
-    #[error(transparent)]
-    ModelChoice(#[from] ModelChoiceError),
-    /// A model or checker that is an external program failed. The message may have several lines.
-    #[error("{0}")]
-    Program(String),
-    /// An option, or a part of an operation, would be ignored or cannot be used. The message says how to fix it.
-    #[error("{0}")]
-    Usage(String),
-    /// An observer or nemesis event is malformed.
-    #[error("event {event}: `{f}` of {process}: expected {expected}, found {found}")]
-    Convention {
-        /// The event's index.
-        event: u64,
-        /// The process.
-        process: &'static str,
-        /// The function.
-        f: String,
-        /// A description of the expected value.
-        expected: &'static str,
-        /// The actual value, as EDN.
-        found: String,
-    },
-}
 
 /// The checkers to run, in order, and their context.
 #[derive(Default)]
@@ -228,16 +169,6 @@ pub fn check(history: &History, config: &CheckConfig<'_>) -> Result<Verdict, Che
         });
     }
     Ok(Verdict::of(checks))
-}
-
-/// Returns the reason for a verdict that is unknown because of a panic.
-pub(crate) fn bug_report(panic: &(dyn Any + Send)) -> String {
-    let message = panic
-        .downcast_ref::<&str>()
-        .map(|text| (*text).to_owned())
-        .or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "no message".to_owned());
-    format!("bug in the checker, please report it with the history: {message}")
 }
 
 #[cfg(test)]

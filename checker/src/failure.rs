@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::check::bug_report;
+use crate::checker::bug_report;
 use crate::verdict::{CutShort, ExplanationPart};
 
 /// An algorithm's finding that a partition is not linearizable.

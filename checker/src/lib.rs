@@ -1,7 +1,7 @@
-//! History in, verdict out.
+//! Consistency checkers: a history goes in, and a verdict comes out.
 //!
-//! Pure: no I/O, no clock but the one handed in by [`Budget`], no randomness, no async. Everything that a checker
-//! reads is in the history and in its own configuration, so that any verdict can be recomputed from a run directory.
+//! The crate is pure: it has no I/O, no randomness, no async, and no clock other than the one in [`Budget`]. A verdict
+//! can therefore be recomputed from a run directory.
 //!
 //! [`spec::check`] chooses the checkers for a [`CheckSpec`] and runs them. [`check`] runs a list of checkers of your choice.
 //!
@@ -22,21 +22,28 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! - [`model`] is the trait of sequential specifications, [`models`] the table of those that there are.
-//! - [`linearizable`], [`transactions`], [`specifications`], [`statistics`] and [`invariants`] are the checkers, each an implementation of [`Checker`].
-//! - [`online`] checks a history while it grows.
-//! - [`delta`] finds a small part of something that is still wrong.
-//! - [`observer`] has the conventions for events that are not client operations.
-//! - [`verdict`] is what comes out.
+//! The modules form layers. Each one imports only from its own row and those above it, and there are no cycles.
+//!
+//! | modules | role |
+//! | --- | --- |
+//! | `budget`, `persistent`, `sort`, `json`, [`delta`] | limits, data structures, delta debugging |
+//! | `check_spec`, [`verdict`], [`class`], [`model`], `interval` | the input, the output, and the [`Model`] trait |
+//! | `checker`, [`observer`] | the [`Checker`] trait; the events that are not client operations |
+//! | `failure`, `polynomial`, [`removal`], [`linearizable`] | linearizability for any model, also [`online`] |
+//! | [`models`], `preexisting`, [`initial`] | the built-in models, and inference of their initial state |
+//! | [`transactions`], [`specifications`], [`invariants`], [`statistics`] | the other checkers |
+//! | `check`, [`spec`] | running a list of checkers; choosing them for a [`CheckSpec`] |
 
 #![warn(missing_docs)]
 
 mod budget;
 mod check;
 mod check_spec;
+mod checker;
 pub mod class;
 pub mod delta;
 mod failure;
+pub mod initial;
 mod interval;
 pub mod invariants;
 mod json;
@@ -56,8 +63,9 @@ pub mod transactions;
 pub mod verdict;
 
 pub use budget::Budget;
-pub use check::{CheckConfig, CheckError, Checker, Context, check, inside_of};
+pub use check::{CheckConfig, check, inside_of};
 pub use check_spec::CheckSpec;
+pub use checker::{CheckError, Checker, Context};
 pub use class::{Class, Role};
 pub use linearizable::{Linearizable, online};
 pub use model::{Meaning, Model, ModelError};

@@ -172,3 +172,51 @@ pub enum ModelError {
         found: String,
     },
 }
+
+/// An error in choosing or detecting a model.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ModelChoiceError {
+    /// No model has this name.
+    #[error("unknown model {name:?}. Use one of {known}")]
+    UnknownModel {
+        /// The requested name.
+        name: String,
+        /// The names of all models, comma-separated.
+        known: String,
+    },
+    /// The initial value does not suit the model.
+    #[error("the initial value of the model {model}: expected {expected}, found {found}")]
+    WrongInitial {
+        /// The model's name.
+        model: String,
+        /// A description of the expected shape.
+        expected: String,
+        /// The actual value, as EDN.
+        found: String,
+    },
+    /// No model can interpret the history.
+    #[error("{}", nearly.as_ref().map_or_else(|| format!("no model supports all of {}", functions.join(", ")), ToString::to_string))]
+    NoneMatches {
+        /// The functions of the history.
+        functions: Vec<String>,
+        /// The error of a model that supports all these functions but rejects an argument or result.
+        nearly: Option<Box<ModelError>>,
+    },
+    /// Several models fit the history.
+    #[error("{} may be operations on {}", functions.join(" and "), models.join(" or "))]
+    SeveralMatch {
+        /// The functions of the history.
+        functions: Vec<String>,
+        /// The names of the models.
+        models: Vec<&'static str>,
+    },
+}
+
+/// Returns the elements of a vector, list or set. Nil is empty.
+pub(crate) fn elements(value: &Value) -> Option<&[Value]> {
+    match value {
+        Value::Nil => Some(&[]),
+        Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => Some(elements),
+        _ => None,
+    }
+}

@@ -32,7 +32,7 @@
 use labrys_history::{Draft, Event, EventKind, History, Process, Value};
 use rustc_hash::FxHashMap;
 
-use crate::check::CheckError;
+use crate::checker::CheckError;
 use crate::verdict::Validity;
 
 /// Function of the event that [`finding`] returns.

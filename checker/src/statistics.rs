@@ -16,7 +16,7 @@ use labrys_history::{Completion, EventKind, History, Operation};
 use rustc_hash::FxHashMap;
 use serde_json::json;
 
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::invariants::{attempts, seconds_with_success};
 use crate::observer::applied_faults;
 use crate::verdict::{CheckVerdict, Validity};
@@ -39,30 +39,25 @@ struct Counts {
     info: u64,
 }
 
-pub(crate) struct Function<'h> {
-    pub name: &'h str,
+struct Function<'h> {
+    name: &'h str,
     counts: Counts,
-    /// A sample: its first operations.
-    pub first: Vec<Operation<'h>>,
 }
 
-/// Groups operations by function, sorted by name, and keeps the `first` earliest operations of each. O(n).
-pub(crate) fn functions<'h>(operations: &[Operation<'h>], first: usize) -> Vec<Function<'h>> {
+/// Counts the outcomes of each function, sorted by name. O(n).
+fn functions<'h>(operations: &[Operation<'h>]) -> Vec<Function<'h>> {
     let mut functions: Vec<Function<'h>> = Vec::new();
     let mut position_of: FxHashMap<&str, usize> = FxHashMap::default();
     for operation in operations {
         let position = *position_of.entry(operation.f()).or_insert(functions.len());
         if position == functions.len() {
-            functions.push(Function { name: operation.f(), counts: Counts::default(), first: Vec::new() });
+            functions.push(Function { name: operation.f(), counts: Counts::default() });
         }
         let function = &mut functions[position];
         match operation.completion().kind() {
             EventKind::Ok => function.counts.ok += 1,
             EventKind::Fail => function.counts.fail += 1,
             EventKind::Invoke | EventKind::Info => function.counts.info += 1,
-        }
-        if function.first.len() < first {
-            function.first.push(*operation);
         }
     }
     functions.sort_unstable_by_key(|function| function.name);
@@ -137,7 +132,7 @@ impl Checker for Statistics {
 
     fn check(&self, history: &History, _: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let operations = history.operations();
-        let functions = functions(&operations, 0);
+        let functions = functions(&operations);
         let vacuity = vacuity(&functions, &operations).or_else(|| hang(history));
         let mut total = Counts::default();
         let mut statistics = BTreeMap::new();

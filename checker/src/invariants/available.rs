@@ -18,7 +18,7 @@ use std::time::Duration;
 use labrys_history::{Completion, EventKind, History, Operation, Process, Value};
 
 use super::fault_coverage::{merged, span};
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::observer::applied_faults;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use labrys_history::{Completion, History, Operation, Process, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::observer::applied_faults;
 use crate::verdict::{CheckVerdict, Validity};
 

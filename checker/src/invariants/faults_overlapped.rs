@@ -9,7 +9,7 @@
 use labrys_history::History;
 
 use super::fault_coverage::{merged, overlaps, span};
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::observer::{AppliedFault, applied_faults};
 use crate::verdict::{CheckVerdict, Validity};
 

@@ -44,7 +44,7 @@ use std::time::Duration;
 use labrys_history::{Completion, History, Operation, Process};
 
 use super::verdict;
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::models::lease::{granted, is_unknown, lease_of};
 use crate::sort::sort_by_numbers;
 use crate::verdict::{CheckVerdict, Evidence};

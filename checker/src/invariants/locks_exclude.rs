@@ -15,7 +15,7 @@ use labrys_history::{Completion, History, Operation, Process};
 
 use super::leases_last::{Span, first_faults_ns, guaranteed_ns, milliseconds};
 use super::verdict;
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::sort::sort_by_numbers;
 use crate::verdict::{CheckVerdict, Evidence};
 

@@ -3,7 +3,7 @@
 use labrys_history::{EventKind, History, Value};
 
 use super::verdict;
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::observer::{observed, reason_in_log, text};
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 

@@ -6,7 +6,7 @@
 use labrys_history::{Event, History, Process, Value};
 
 use super::Observed;
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::observer::{FINDING, RUN_ENDED, STOPPED_EARLY, observed, parse_event, text};
 use crate::verdict::{CheckVerdict, Validity};
 

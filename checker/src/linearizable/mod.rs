@@ -30,7 +30,6 @@ mod erased;
 mod explain;
 mod frontier;
 mod in_sequence;
-mod initial;
 mod linearization;
 mod memo;
 pub(crate) mod minimal;
@@ -49,23 +48,22 @@ use std::collections::BTreeMap;
 
 use labrys_history::{History, Operation};
 
+pub use crate::checker::Algorithm;
 pub use crate::interval::{Completed, Interval};
 pub(crate) use erased::{AnyModel, Call, Erased, Operations};
 pub use explain::{CANDIDATES_LIMIT, STEPS_LIMIT};
-pub(crate) use initial::{FromInitial, failed_write};
-pub use initial::{INITIAL, Initial, NEVER_OBSERVED};
-pub use race::Algorithm;
 pub use surviving::CONFIGURATIONS_LIMIT;
 
 use crate::budget::{Budget, Exhausted, Meter};
-use crate::check::{CheckError, Checker, Context, bug_report};
+use crate::checker::{CheckError, Checker, Context, bug_report};
 use crate::failure::{Failure, Order};
 use crate::model::{Model, ModelError};
 use crate::polynomial::{self, Checked};
 use crate::verdict::{CheckVerdict, CutShort, ExplanationPart, NonLinearizable, Validity, statistics};
 use online::Online;
+pub(crate) use parts::combine;
 use problem::Problem;
-use race::Turn;
+pub(crate) use race::Turn;
 use refine::solve;
 use search::Found;
 
@@ -127,7 +125,7 @@ pub fn check_with(
 }
 
 /// `operations` is a closure so that the list can be freed during the search and rebuilt for the explanation.
-fn verdict_of<'h>(
+pub(crate) fn verdict_of<'h>(
     model: &dyn AnyModel,
     operations: impl Fn() -> Vec<Operation<'h>>,
     context: &Context<'_>,
@@ -182,13 +180,13 @@ pub(crate) fn decide_erased(operations: &Operations<'_>, context: &Context<'_>) 
 }
 
 /// An algorithm's result for a partition, before it is verified or explained.
-struct Answered {
-    outcome: Outcome,
+pub(crate) struct Answered {
+    pub outcome: Outcome,
     algorithm: &'static str,
     statistics: BTreeMap<String, serde_json::Value>,
 }
 
-enum Outcome {
+pub(crate) enum Outcome {
     /// A linearization, as positions.
     Linearizable(Vec<u32>),
     NonLinearizable(Failure),
@@ -198,7 +196,12 @@ enum Outcome {
 }
 
 /// Decides a partition with a polynomial algorithm if one applies, and otherwise by search.
-fn answer(operations: &Operations<'_>, algorithm: Algorithm, meter: &Meter<'_>, turn: Turn<'_>) -> Answered {
+pub(crate) fn answer(
+    operations: &Operations<'_>,
+    algorithm: Algorithm,
+    meter: &Meter<'_>,
+    turn: Turn<'_>,
+) -> Answered {
     let checked = match (algorithm, operations.class()) {
         (Algorithm::Auto, Some(class)) => polynomial::check_operations(&class, &operations.by_role(), meter),
         _ => Ok(None),

@@ -13,7 +13,7 @@ use super::in_sequence::{self, InSequence, Touching};
 use super::race::Turn;
 use super::{ALGORITHM, Answered, Linearizable, Outcome, answer, explained, linearization, reason};
 use crate::budget::Meter;
-use crate::check::{Context, bug_report};
+use crate::checker::{Context, bug_report};
 use crate::class::Class;
 use crate::json::to_json;
 use crate::model::ModelError;
@@ -185,7 +185,7 @@ impl<'q> Queue<'q> {
 }
 
 /// Combines the verdicts of the partitions, which must be sorted by key.
-pub(super) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckVerdict {
+pub(crate) fn combine(partitions: Vec<PartitionVerdict>, total: usize) -> CheckVerdict {
     let validity = partitions.iter().map(|partition| partition.validity).max().unwrap_or(Validity::Valid);
     let not_checked = total - partitions.len();
     let reason = summarize(&partitions, not_checked);

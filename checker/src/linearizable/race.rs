@@ -13,6 +13,7 @@ use super::erased::Erased;
 use super::problem::Problem;
 use super::search::{Found, Search, Taken};
 use crate::budget::{Account, Exhausted, Meter};
+use crate::checker::Algorithm;
 
 /// Limits on one run of a search.
 #[derive(Clone, Copy)]
@@ -41,20 +42,6 @@ impl<'w> Turn<'w> {
     pub fn after(self, steps: u64) -> Self {
         Turn { steps: self.steps.saturating_sub(steps), ..self }
     }
-}
-
-/// The choice of algorithm. It affects time and memory, not the verdict.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Algorithm {
-    /// A polynomial algorithm if one applies, otherwise [`Algorithm::General`].
-    #[default]
-    Auto,
-    /// The depth-first and the breadth-first search, interleaved.
-    General,
-    /// The depth-first search alone.
-    DepthFirst,
-    /// The breadth-first search alone.
-    BreadthFirst,
 }
 
 /// Length of the first turn: configurations per operation, and a constant.

@@ -13,7 +13,7 @@ use std::fmt::Write as _;
 use labrys_history::{Completion, EventKind, Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::models::elements;
+use crate::model::elements;
 use crate::verdict::NonLinearizable;
 
 /// Maximum number of possible values to list.

@@ -15,9 +15,10 @@
 
 use super::erased::Erased;
 use super::problem::Problem;
-use super::race::{self, Algorithm, Solved, Turn, race};
+use super::race::{self, Solved, Turn, race};
 use super::search::{CONFIGURATIONS_FOR_LONGER, Found, Search, Taken};
 use crate::budget::{Account, Meter};
+use crate::checker::Algorithm;
 
 /// Decides `problem` within the budget and the turn.
 pub(crate) fn solve(

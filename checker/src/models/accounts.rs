@@ -255,7 +255,7 @@ mod tests {
     use rand::Rng as _;
 
     use super::{Accounts, AccountsCall, balances};
-    use crate::check::Context;
+    use crate::checker::Context;
     use crate::linearizable::{Completed, Decision, Interval, decide};
     use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 

@@ -294,7 +294,7 @@ mod tests {
     use rand::Rng as _;
 
     use super::is_plain;
-    use crate::check::Context;
+    use crate::checker::Context;
     use crate::models::find;
     use crate::models::testing::{Answer, Called, Object, Op, Outcome, agrees_with_brute_force, recorded};
     use crate::verdict::Validity;

@@ -19,8 +19,9 @@ mod shape;
 mod testing;
 mod versioned_register;
 
+use std::collections::BTreeMap;
+
 use labrys_history::{Operation, Value};
-use thiserror::Error;
 
 pub use accounts::Accounts;
 pub(crate) use accounts::{account, balances, without_balance};
@@ -38,12 +39,13 @@ pub use ordered_map::OrderedMap;
 pub use register::{PRECONDITION_FAILED, Register, RegisterCall};
 pub use session_register::SessionRegister;
 pub use set::Set;
-pub(crate) use shape::{elements, unknown_function, wrong_argument, wrong_initial, wrong_result};
+pub(crate) use shape::{unknown_function, wrong_argument, wrong_initial, wrong_result};
 pub use versioned_register::VersionedRegister;
 
 use crate::linearizable::Linearizable;
+pub use crate::model::ModelChoiceError;
 use crate::model::ModelError;
-use crate::statistics::functions;
+pub(crate) use crate::model::elements;
 
 /// A row of [`MODELS`].
 #[derive(Debug)]
@@ -194,43 +196,6 @@ pub static MODELS: &[ModelEntry] = &[
     },
 ];
 
-/// An error in choosing or detecting a model.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum ModelChoiceError {
-    /// No model has this name.
-    #[error("unknown model {name:?}. Use one of {}", known_names())]
-    UnknownModel {
-        /// The requested name.
-        name: String,
-    },
-    /// The initial value does not suit the model.
-    #[error("the initial value of the model {model}: expected {expected}, found {found}")]
-    WrongInitial {
-        /// The model's name.
-        model: String,
-        /// A description of the expected shape.
-        expected: String,
-        /// The actual value, as EDN.
-        found: String,
-    },
-    /// No model can interpret the history.
-    #[error("{}", nearly.as_ref().map_or_else(|| format!("no model supports all of {}", functions.join(", ")), ToString::to_string))]
-    NoneMatches {
-        /// The functions of the history.
-        functions: Vec<String>,
-        /// The error of a model that supports all these functions but rejects an argument or result.
-        nearly: Option<Box<ModelError>>,
-    },
-    /// Several models fit the history.
-    #[error("{} may be operations on {}", functions.join(" and "), models.join(" or "))]
-    SeveralMatch {
-        /// The functions of the history.
-        functions: Vec<String>,
-        /// The names of the models.
-        models: Vec<&'static str>,
-    },
-}
-
 /// Function names that are common for both queues and stacks.
 const PUSH_AND_POP: [&str; 2] = ["pop", "push"];
 
@@ -242,12 +207,18 @@ const SAMPLED: usize = 1_000;
 /// # Errors
 /// Fails unless exactly one model fits.
 pub fn meant_by(operations: &[Operation]) -> Result<(Vec<String>, &'static str), ModelChoiceError> {
-    let by_function = functions(operations, SAMPLED);
-    let functions: Vec<String> = by_function.iter().map(|function| function.name.to_owned()).collect();
+    let mut samples: BTreeMap<&str, Vec<Operation>> = BTreeMap::new();
+    for operation in operations {
+        let sample = samples.entry(operation.f()).or_default();
+        if sample.len() < SAMPLED {
+            sample.push(*operation);
+        }
+    }
+    let functions: Vec<String> = samples.keys().map(|&f| f.to_owned()).collect();
     if functions.iter().all(|f| PUSH_AND_POP.contains(&&**f)) && !functions.is_empty() {
         return Err(ModelChoiceError::SeveralMatch { functions, models: vec!["queue", "stack"] });
     }
-    let sampled: Vec<Operation> = by_function.into_iter().flat_map(|function| function.first).collect();
+    let sampled: Vec<Operation> = samples.into_values().flatten().collect();
     let knows =
         |entry: &&ModelEntry| (entry.make)(Value::Nil).is_ok_and(|model| model.knows(&sampled).is_ok());
     let fitting: Vec<&ModelEntry> = MODELS.iter().filter(knows).collect();
@@ -293,14 +264,14 @@ fn known_names() -> String {
 pub fn find(name: &str, initial: Option<Value>) -> Result<Linearizable, ModelChoiceError> {
     match MODELS.iter().find(|entry| entry.name == name) {
         Some(entry) => (entry.make)(initial.unwrap_or_default()),
-        None => Err(ModelChoiceError::UnknownModel { name: name.to_owned() }),
+        None => Err(ModelChoiceError::UnknownModel { name: name.to_owned(), known: known_names() }),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::Context;
+    use crate::checker::Context;
 
     #[test]
     fn the_table_is_sorted_and_each_row_builds_the_named_model() {

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use labrys_history::{Completion, Operation, Process, Text, Value};
 
 use super::ModelChoiceError;
+pub(super) use crate::model::elements;
 use crate::model::{Meaning, ModelError};
 
 /// The error of an operation that found its key absent.
@@ -112,15 +113,6 @@ pub(crate) fn process(operation: &Operation) -> Value {
     match operation.process() {
         Process::Client(number) => Value::Int(i64::try_from(*number).unwrap_or(i64::MAX)),
         Process::Named(name) => Value::String(name.clone()),
-    }
-}
-
-/// Returns the elements of a vector, list or set. Nil is empty.
-pub(crate) fn elements(value: &Value) -> Option<&[Value]> {
-    match value {
-        Value::Nil => Some(&[]),
-        Value::Vector(elements) | Value::List(elements) | Value::Set(elements) => Some(elements),
-        _ => None,
     }
 }
 

@@ -4,7 +4,7 @@ use labrys_history::{Completion, History, Operation, Outcome, Process, Value, is
 
 use super::question::Question;
 use super::{CheckSpec, usage};
-use crate::check::CheckError;
+use crate::checker::CheckError;
 use crate::invariants::Available;
 use crate::models::Lease;
 

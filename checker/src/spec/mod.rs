@@ -18,8 +18,9 @@ use std::time::Duration;
 
 use labrys_history::{Event, History};
 
-use crate::check::{CheckConfig, CheckError, Context};
+use crate::check::CheckConfig;
 pub use crate::check_spec::{Availability, CheckSpec, Compare, NilRead, RunSpec};
+use crate::checker::{CheckError, Context};
 use crate::invariants::{Available, FaultCoverage};
 use crate::statistics::Statistics;
 use crate::transactions::Isolation;

@@ -6,9 +6,10 @@ use labrys_history::{History, Operation, Step, Value, read_value};
 use rustc_hash::FxHashMap;
 
 use super::{CheckSpec, is_run, usage};
-use crate::check::{CheckConfig, CheckError};
+use crate::check::CheckConfig;
+use crate::checker::CheckError;
+use crate::initial::Initial;
 use crate::invariants::LocksExclude;
-use crate::linearizable::Initial;
 use crate::models::{self, FencedRegister, MODELS, ModelChoiceError};
 use crate::specifications::{SPECIFICATIONS, Specification};
 use crate::transactions::consistency::Level;

@@ -16,8 +16,9 @@ use labrys_history::{Format, History, OrderBy, Value};
 
 use super::question::{Property, Question};
 use super::{CheckSpec, Compare, NilRead, rewrite};
-use crate::check::{CheckConfig, CheckError, Context};
-use crate::linearizable::{FromInitial, Initial};
+use crate::check::CheckConfig;
+use crate::checker::{CheckError, Context};
+use crate::initial::{FromInitial, Initial};
 use crate::transactions::Anomaly;
 use crate::verdict::{CheckVerdict, Evidence, Reading, Validity, Verdict};
 

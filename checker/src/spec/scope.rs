@@ -7,8 +7,8 @@ use labrys_history::{Completion, FOUND, History, Operation, Process, code, is_re
 use super::question::{Property, Question};
 use super::{CheckSpec, Compare, NilRead};
 use crate::Checker as _;
+use crate::initial::{INITIAL, NEVER_OBSERVED};
 use crate::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
-use crate::linearizable::{INITIAL, NEVER_OBSERVED};
 use crate::models::FencedRegister;
 use crate::transactions::Isolation;
 use crate::transactions::consistency::Level;

@@ -14,8 +14,8 @@
 use labrys_history::{Completion, Operation, Text, Value};
 
 use super::findings::Findings;
-use crate::check::CheckError;
-use crate::linearizable::Initial;
+use crate::checker::CheckError;
+use crate::initial::Initial;
 use crate::models::{account, balances, unknown_function, without_balance, wrong_initial, wrong_result};
 
 const NAME: &str = "bank";

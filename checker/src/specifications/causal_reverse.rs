@@ -13,8 +13,8 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::findings::Findings;
-use crate::check::CheckError;
-use crate::linearizable::Initial;
+use crate::checker::CheckError;
+use crate::initial::Initial;
 use crate::models::{elements, unknown_function, wrong_argument, wrong_initial, wrong_result};
 
 pub(super) const NAME: &str = "causal-reverse";

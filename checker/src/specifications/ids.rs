@@ -12,8 +12,8 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
-use crate::check::CheckError;
-use crate::linearizable::Initial;
+use crate::checker::CheckError;
+use crate::initial::Initial;
 use crate::models::unknown_function;
 
 /// Returns the IDs that clients received, with their operations.

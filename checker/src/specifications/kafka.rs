@@ -35,8 +35,8 @@ use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
-use crate::check::CheckError;
-use crate::linearizable::Initial;
+use crate::checker::CheckError;
+use crate::initial::Initial;
 use crate::models::{unknown_function, wrong_argument};
 use crate::transactions::shortest_cycles;
 

@@ -15,8 +15,8 @@ use labrys_history::{Completion, Operation, Step, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
-use crate::check::CheckError;
-use crate::linearizable::Initial;
+use crate::checker::CheckError;
+use crate::initial::Initial;
 use crate::models::wrong_result;
 use crate::transactions::shortest_cycles;
 

@@ -19,8 +19,8 @@ mod write_skew;
 
 use labrys_history::{History, Operation, Process, Value};
 
-use crate::check::{CheckError, Checker, Context};
-use crate::linearizable::Initial;
+use crate::checker::{CheckError, Checker, Context};
+use crate::initial::Initial;
 use crate::preexisting::elements_never_added;
 use crate::verdict::CheckVerdict;
 use findings::Findings;

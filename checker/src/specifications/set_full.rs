@@ -25,8 +25,8 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
-use crate::check::CheckError;
-use crate::linearizable::Initial;
+use crate::checker::CheckError;
+use crate::initial::Initial;
 use crate::models::{elements, unknown_function, wrong_initial, wrong_result};
 
 /// The variant of the checker.

@@ -11,8 +11,8 @@ use labrys_history::{Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
-use crate::check::CheckError;
-use crate::linearizable::Initial;
+use crate::checker::CheckError;
+use crate::initial::Initial;
 use crate::model::Model;
 use crate::models::{ContainerCall, ModelChoiceError, Queue, elements, wrong_initial};
 

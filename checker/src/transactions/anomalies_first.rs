@@ -6,8 +6,8 @@
 use labrys_history::History;
 
 use super::{DataModel, Isolation};
-use crate::check::{CheckError, Checker, Context};
-use crate::linearizable::Initial;
+use crate::checker::{CheckError, Checker, Context};
+use crate::initial::Initial;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
 /// Looks for anomalies, and searches only if that is inconclusive.

@@ -13,7 +13,7 @@ use rustc_hash::FxHashMap;
 use super::history::Action;
 use super::{DataModel, Isolation};
 use crate::budget::Meter;
-use crate::check::{Checker, Context};
+use crate::checker::{Checker, Context};
 use crate::delta::minimise;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 

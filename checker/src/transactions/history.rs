@@ -14,7 +14,7 @@ use labrys_history::{Completion, Operation, Process, Value};
 use rustc_hash::FxHashMap;
 
 use super::DataModel;
-use crate::linearizable::Initial;
+use crate::initial::Initial;
 use crate::model::ModelError;
 use crate::models::{unknown_function, wrong_argument, wrong_result};
 

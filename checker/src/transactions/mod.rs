@@ -58,8 +58,8 @@ pub use rw_register::Assumption;
 use rw_register::Registers;
 
 use crate::budget::{Account, Budget, Exhausted, Meter};
-use crate::check::{CheckError, Checker, Context};
-use crate::linearizable::Initial;
+use crate::checker::{CheckError, Checker, Context};
+use crate::initial::Initial;
 use crate::model::ModelError;
 use crate::models::{ModelChoiceError, wrong_initial};
 use crate::verdict::CheckVerdict;

@@ -152,7 +152,7 @@ mod tests {
 
     use super::*;
     use crate::budget::Budget;
-    use crate::linearizable::Initial;
+    use crate::initial::Initial;
     use crate::transactions::history::{Transactions, end_of};
     use crate::transactions::seen::{self, Kept};
     use crate::transactions::{DataModel, Order, decider, sequence};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use labrys_checker::linearizable::{Algorithm, Initial};
+use labrys_checker::initial::Initial;
+use labrys_checker::linearizable::Algorithm;
 use labrys_checker::models::{List, Map, Queue};
 use labrys_checker::verdict::{CheckVerdict, CutShort, Evidence, ExplanationPart, Validity};
 use labrys_checker::{Budget, CheckConfig, Linearizable, Model, check};

@@ -1,6 +1,6 @@
 //! Tests how the register models interpret operations.
 
-use labrys_checker::linearizable::Initial;
+use labrys_checker::initial::Initial;
 use labrys_checker::models::{PRECONDITION_FAILED, Register, RegisterCall};
 use labrys_checker::verdict::Validity;
 use labrys_checker::{CheckConfig, Meaning, Model, ModelError, check};

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use labrys_checker::linearizable::Initial;
+use labrys_checker::initial::Initial;
 use labrys_checker::specifications::Specification;
 use labrys_checker::verdict::{CheckVerdict, Validity};
 use labrys_checker::{CheckConfig, check};

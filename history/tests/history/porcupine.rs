@@ -59,8 +59,8 @@ fn an_empty_history_is_an_empty_array() {
 #[test]
 fn numbers_beyond_those_of_go_are_refused_and_nothing_is_written_wrong() {
     for (process, time_ns, expected) in [
-        (u64::MAX, 0, "the process 18446744073709551615 is beyond 2^63 - 1"),
-        (0, 1 << 63, "the time 9223372036854775808 is beyond 2^63 - 1"),
+        (u64::MAX, 0, "the process 18446744073709551615 exceeds 2^63 - 1"),
+        (0, 1 << 63, "the time 9223372036854775808 exceeds 2^63 - 1"),
     ] {
         let history =
             History::new(vec![event(8, time_ns, process, EventKind::Invoke, "read", "nil")]).unwrap();

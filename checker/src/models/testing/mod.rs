@@ -17,7 +17,7 @@ use rand::Rng as _;
 
 pub(crate) use self::object::{Answer, Called, Object, Op, Outcome, recorded};
 use self::object::{assert_linearization, is_linearizable, random_history};
-use crate::check::Context;
+use crate::checker::Context;
 use crate::linearizable::minimal::Bonds;
 use crate::linearizable::{self, Algorithm, Call, Decision, Interval, Operations, decide_erased};
 use crate::model::Model;

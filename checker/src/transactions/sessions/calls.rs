@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 use super::super::accesses::{Accesses, Read};
 use super::super::contradiction::Describe;
 use super::super::history::{INITIAL, NONE, end_of, initial_value, sessions_of};
-use crate::linearizable::{Initial, failed_write};
+use crate::initial::{Initial, failed_write};
 use crate::model::{Model, ModelError};
 use crate::models::{Map, MapStep, Register, RegisterCall, wrong_argument};
 use crate::verdict::InvolvedTransaction;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use labrys_checker::linearizable::Initial;
+use labrys_checker::initial::Initial;
 use labrys_checker::transactions::{Assumption, DataModel};
 use labrys_checker::verdict::{CheckVerdict, Evidence, IsolationAnomaly, Validity};
 use labrys_checker::{CheckConfig, Isolation, check};

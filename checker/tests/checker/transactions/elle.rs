@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use labrys_checker::Isolation;
-use labrys_checker::linearizable::Initial;
+use labrys_checker::initial::Initial;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::{Assumption, DataModel};
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity};

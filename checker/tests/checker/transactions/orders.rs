@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_checker::linearizable::Initial;
+use labrys_checker::initial::Initial;
 use labrys_checker::transactions::{AnomaliesFirst, DataModel};
 use labrys_checker::verdict::Validity;
 use labrys_checker::{CheckConfig, Isolation, check};

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use labrys_checker::linearizable::Initial;
+use labrys_checker::initial::Initial;
 use labrys_checker::transactions::sessions::{Guarantee, Sessions};
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity};
 use labrys_checker::{Budget, CheckConfig, check};

@@ -9,14 +9,11 @@ use std::collections::BTreeMap;
 use labrys_history::{Completion, History, Operation, Step, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::erased::{AnyModel, Operations};
-use super::parts::combine;
-use super::race::Turn;
-use super::{Linearizable, Outcome, answer, verdict_of};
 use crate::budget::Meter;
-use crate::check::{CheckError, Checker, Context};
+use crate::checker::{CheckError, Checker, Context};
 use crate::class::{Class, Role};
 use crate::json::to_json;
+use crate::linearizable::{AnyModel, Linearizable, Operations, Outcome, Turn, answer, combine, verdict_of};
 use crate::model::{Meaning, Model};
 use crate::models::{self, Map, MapStep, ModelChoiceError, RegisterCall};
 use crate::preexisting;
