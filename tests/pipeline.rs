@@ -2,22 +2,16 @@
 
 mod common;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
 use common::{
-    ENVIRONMENT, INVALID, USAGE, finish, labrys, names_in, path_with_labrys, root, run, schema, whole_machine,
-};
-use labrys_checker::verdict::{
-    Candidate, CheckVerdict, Configuration, CutShort, Evidence, ExplanationPart, InvolvedTransaction,
-    IsolationAnomaly, MinimalHistory, MinimalOperation, NonLinearizable, PartitionVerdict, Step, Surviving,
-    TransactionDependency, Validity, Verdict,
+    ENVIRONMENT, INVALID, USAGE, finish, labrys, names_in, path_with_labrys, root, run, whole_machine,
 };
 use labrys_prerequisites::requires;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// A valid history, an invalid one, and a file that is not a history.
 fn write_histories(directory: &Path) {
@@ -38,7 +32,9 @@ fn several_files_are_several_suites_in_every_format() {
     write_histories(directory);
     let files = "--junit results/junit.xml --sarif results/labrys.sarif --markdown results.md";
     let rows = run(directory, &format!("{CHECK_ALL} {files}")).expect_code(USAGE).json();
-    assert_eq!(schema::violations("check", &rows), Vec::<String>::new());
+    let has_verdict: Vec<bool> =
+        rows.as_array().unwrap().iter().map(|row| row.get("verdict").is_some()).collect();
+    assert_eq!(has_verdict, [true, true, false]);
 
     let junit = fs::read_to_string(directory.join("results/junit.xml")).unwrap();
     for part in [
@@ -135,100 +131,6 @@ fn each_seed_that_fails_in_the_simulator_is_a_case() {
         assert_eq!(junit.matches(&name).count(), 1, "{name} in {junit}");
     }
     assert_eq!(junit.matches("simulation, seed").count(), failures.len() - 1, "{junit}");
-}
-
-/// A verdict in which every field has a value. A new field must be added here, and then to the schema.
-fn complete() -> Verdict {
-    let statistics = BTreeMap::from([("operations".to_owned(), json!(3))]);
-    let text = || "text".to_owned();
-    let candidates = || vec![Candidate { operation: 1, description: text(), reason: text() }];
-    let proof = NonLinearizable {
-        prefix_end: 9,
-        operation: 8,
-        headline: text(),
-        longest_linearization: vec![Step { operation: 1, description: text(), state: text() }],
-        omitted_steps: 1,
-        state: text(),
-        candidates: candidates(),
-        surviving: Surviving {
-            configurations: vec![Configuration {
-                state: text(),
-                linearized: vec![1],
-                crashed: vec![2],
-                omitted_crashed: 1,
-                candidates: candidates(),
-            }],
-            omitted: 1,
-            is_all: true,
-        },
-        minimal: Some(MinimalHistory {
-            operations: vec![MinimalOperation {
-                operation: 1,
-                description: text(),
-                invoked_at: 1,
-                completion: Some(2),
-                completed_at: Some(2),
-            }],
-            is_minimal: true,
-        }),
-        cut_short: vec![CutShort { part: ExplanationPart::MinimalHistory, reason: text() }],
-    };
-    let broken = Evidence::Broken { what: text(), events: vec![1] };
-    let anomaly = Evidence::Anomaly(IsolationAnomaly {
-        name: text(),
-        violates: vec![text()],
-        what: text(),
-        transactions: vec![InvolvedTransaction { operation: 1, completion: Some(2), description: text() }],
-        dependencies: vec![TransactionDependency { kind: "rw".to_owned(), key: json!("x"), reason: text() }],
-        is_shortest: true,
-    });
-    let partition = PartitionVerdict {
-        key: json!({ "x": 1 }),
-        validity: Validity::Invalid,
-        reason: text(),
-        algorithm: text(),
-        operations: 1,
-        evidence: vec![Evidence::NonLinearizable(proof)],
-        linearization: Some(vec![1]),
-        statistics: statistics.clone(),
-    };
-    Verdict::of(vec![CheckVerdict {
-        checker: text(),
-        validity: Validity::Invalid,
-        reason: text(),
-        partitions: vec![partition],
-        evidence: vec![broken, anomaly],
-        statistics,
-    }])
-}
-
-#[test]
-fn the_schema_describes_every_field_of_a_verdict_and_refuses_a_changed_one() {
-    let verdict = serde_json::to_value(complete()).unwrap();
-    assert_eq!(schema::violations("verdict", &verdict), Vec::<String>::new());
-    let schema = schema::schema();
-    assert_eq!(schema["$ref"], "#/$defs/verdict", "what the file describes without a name");
-    assert_eq!(schema["$defs"]["verdict"]["properties"]["schema"]["const"], Verdict::SCHEMA);
-    let partition = "/checks/0/partitions/0";
-    let evidence = "/checks/0/partitions/0/evidence/0";
-    for (place, field, changed) in [
-        ("", "validity", json!("maybe")),
-        ("", "schema", json!(99)),
-        ("", "checks", json!({})),
-        ("", "invented", json!(1)),
-        (partition, "operations", json!(-1)),
-        (partition, "linearization", json!(["1"])),
-        (evidence, "type", json!("broken")),
-        (evidence, "prefix_end", json!(1.5)),
-        ("/checks/0/partitions/0/evidence/0/cut_short/0", "part", json!("everything")),
-    ] {
-        let mut other = verdict.clone();
-        other.pointer_mut(place).unwrap()[field] = changed;
-        assert!(!schema::violations("verdict", &other).is_empty(), "{place}/{field}");
-    }
-    let mut other = verdict;
-    other.as_object_mut().unwrap().remove("checks");
-    assert_eq!(schema::violations("verdict", &other).len(), 1);
 }
 
 fn page() -> String {

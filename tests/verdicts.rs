@@ -40,7 +40,7 @@ fn every_history_of_the_corpus_has_its_verdict() {
 
 #[requires("../shared/cases/verdicts")]
 #[test]
-fn every_shared_case_has_one_of_its_exit_codes() {
+fn external_corpus_cases_have_their_exit_codes() {
     let directory = root().join("../shared/cases/verdicts");
     let manifest = fs::read_to_string(directory.join("MANIFEST.tsv")).unwrap();
     for row in manifest.lines().skip(1) {

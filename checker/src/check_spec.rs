@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use labrys_history::{ReadOptions, argument};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The specification of a check. A run stores it as `check.json`, and a verdict contains the one that it answers.
 ///
 /// The fields are the options of `labrys check`. One that is `None` is left open: the model is then detected, and the verdict must
 /// hold under every plausible value of the others (see [`crate::spec`]).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckSpec {
     /// The name of a model, of a transactional data model, or of a workload checker.
@@ -51,7 +52,7 @@ pub struct CheckSpec {
 }
 
 /// The meaning of a successful read of nil.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NilRead {
     /// The key is absent, the collection is empty, or the counter is 0.
@@ -61,7 +62,7 @@ pub enum NilRead {
 }
 
 /// How keys and values are compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Compare {
     /// A string never equals a number, a keyword or nil.
@@ -71,7 +72,7 @@ pub enum Compare {
 }
 
 /// Limits on outages; see [`Available`](crate::invariants::Available). `None` is no limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Availability {
     /// The longest time without a successful operation.
@@ -89,7 +90,7 @@ pub struct Availability {
 }
 
 /// What a run was asked to do, as far as that affects its verdict and is not in its history.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RunSpec {
     /// Whether faults were requested. A run in which none met an operation is then unknown.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::check_spec::CheckSpec;
@@ -13,7 +14,7 @@ use crate::check_spec::CheckSpec;
 /// The result of a check. `unknown` is not a pass.
 ///
 /// Values are ordered by severity, and several checks combine to their maximum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Validity {
     /// The check was complete and found no violation.
@@ -25,9 +26,10 @@ pub enum Validity {
 }
 
 /// The verdict on a run or a history file.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Verdict {
-    /// Version of this schema.
+    /// The version of this schema.
+    #[schemars(extend("const" = Verdict::SCHEMA))]
     pub schema: u32,
     /// The version of Labrys that produced the verdict.
     pub labrys_version: String,
@@ -50,7 +52,7 @@ pub struct Verdict {
 }
 
 /// One way to settle what a history and its specification leave open, and the verdict that follows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reading {
     /// The specification, with the open points settled.
     pub spec: CheckSpec,
@@ -97,7 +99,7 @@ impl Verdict {
 }
 
 /// The verdict of one checker.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CheckVerdict {
     /// The checker's name, e.g. `linearizable` or `one-leader-per-term`.
     pub checker: String,
@@ -143,7 +145,7 @@ impl CheckVerdict {
 }
 
 /// The verdict on one partition of a history.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionVerdict {
     /// The key as JSON; null if the history has no keys.
     pub key: serde_json::Value,
@@ -178,7 +180,7 @@ pub(crate) fn statistics(named: Vec<(&str, serde_json::Value)>) -> BTreeMap<Stri
 }
 
 /// The evidence of a violation.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "kebab-case")]
 pub enum Evidence {
     /// No order of the operations that respects real time is legal for the model.
@@ -214,7 +216,7 @@ impl Evidence {
 }
 
 /// An anomaly that some isolation levels forbid.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IsolationAnomaly {
     /// Elle's name for the anomaly, e.g. `G-single-item`.
     pub name: String,
@@ -233,7 +235,7 @@ pub struct IsolationAnomaly {
 }
 
 /// A transaction that is part of an anomaly.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InvolvedTransaction {
     /// Index of the invocation.
     pub operation: u64,
@@ -245,7 +247,7 @@ pub struct InvolvedTransaction {
 }
 
 /// A dependency between two transactions.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TransactionDependency {
     /// `ww`, `wr`, `rw`, `process` or `realtime`.
     pub kind: String,
@@ -257,7 +259,7 @@ pub struct TransactionDependency {
 }
 
 /// The evidence that a partition is not linearizable.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NonLinearizable {
     /// Index of the completion that ends the shortest non-linearizable prefix. Operations that are still pending at
     /// that point keep their later results.
@@ -290,7 +292,7 @@ pub struct NonLinearizable {
 }
 
 /// A part of an explanation that is missing or incomplete.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CutShort {
     /// The affected part.
     pub part: ExplanationPart,
@@ -299,7 +301,7 @@ pub struct CutShort {
 }
 
 /// A part of an explanation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ExplanationPart {
     /// `prefix_end`: the prefix is not linearizable, but may not be the shortest.
@@ -313,7 +315,7 @@ pub enum ExplanationPart {
 }
 
 /// The configurations just before the completion that none of them survives.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Surviving {
     /// A sample: first the configuration of the longest linearization, then those with the most linearized operations.
     pub configurations: Vec<Configuration>,
@@ -336,7 +338,7 @@ impl Surviving {
 }
 
 /// A state of the search in which all operations that completed before some event are linearized.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Configuration {
     /// The model's state.
     pub state: String,
@@ -353,7 +355,7 @@ pub struct Configuration {
 }
 
 /// A minimal counterexample: a non-linearizable subhistory from which no operation can be soundly removed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MinimalHistory {
     /// The operations, in order of invocation.
     pub operations: Vec<MinimalOperation>,
@@ -362,7 +364,7 @@ pub struct MinimalHistory {
 }
 
 /// An operation of a minimal counterexample.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MinimalOperation {
     /// Index of the invocation.
     pub operation: u64,
@@ -384,7 +386,7 @@ fn is_zero(number: &u64) -> bool {
 }
 
 /// An operation in a linearization.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Step {
     /// Index of the invocation.
     pub operation: u64,
@@ -395,7 +397,7 @@ pub struct Step {
 }
 
 /// An operation that could come next in a linearization, but does not lead to a complete one.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Candidate {
     /// Index of the invocation.
     pub operation: u64,

@@ -14,6 +14,7 @@
 //! O(n log n) if events have to be sorted, otherwise O(n).
 
 use rustc_hash::{FxHashMap, FxHashSet};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::diagnostic::Diagnostic;
@@ -22,7 +23,7 @@ use crate::times::{Scale, Time};
 use crate::{Event, EventKind, History, Process, Source, Value};
 
 /// The source of the order between operations of different clients.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OrderBy {
     /// An operation precedes another if its completion comes before the other's invocation in the list of events.

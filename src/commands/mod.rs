@@ -15,6 +15,8 @@ mod reading;
 pub mod report;
 mod run_output;
 pub mod scenario;
+#[cfg(test)]
+mod schema;
 mod series;
 pub mod serve;
 pub mod shrink;

@@ -17,7 +17,8 @@ use labrys_nemesis::{Fault, Scheduled};
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, summary};
 use labrys_systems::reference_store;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::exit::{self, Failure, Outcome};
 use crate::output::print_json;
@@ -25,6 +26,26 @@ use crate::pipeline::Pipeline;
 
 /// `docs/results.md` shows what this many runs find.
 const RECOMMENDED_RUNS: usize = 10;
+
+/// The result of a single run.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct RunSummary {
+    /// The version of this object's schema.
+    schema: u32,
+    validity: Validity,
+    /// Why the run is invalid or unknown. Usually empty if it is valid.
+    reason: String,
+    /// The seed of the run.
+    seed: u64,
+    /// The path of the run directory.
+    run_directory: String,
+    /// The path of the HTML report.
+    report: String,
+    /// Seconds from the start of the run until the first violation appeared in the history.
+    detected_after_s: Option<f64>,
+    /// The checker that found the first violation.
+    detected_by: Option<String>,
+}
 
 /// Creates the run directory and prints its path.
 pub fn create_directory(config: &TestConfig) -> Result<RunDirectory, Failure> {
@@ -143,16 +164,16 @@ impl<'a> RecordedRun<'a> {
         let mut deciding = verdict.checks.iter().filter(|check| check.validity == verdict.validity);
         let reason =
             deciding.find(|check| !check.reason.is_empty()).map_or("", |check| check.reason.as_str());
-        print_json(&json!({
-            "schema": 1,
-            "validity": verdict.validity,
-            "reason": reason,
-            "seed": self.config.seed.0,
-            "run_directory": self.directory.path().display().to_string(),
-            "report": self.page().display().to_string(),
-            "detected_after_s": detected.as_ref().map(|(time_ns, _)| *time_ns as f64 / 1e9),
-            "detected_by": detected.map(|(_, checker)| checker),
-        }))
+        print_json(&RunSummary {
+            schema: 1,
+            validity: verdict.validity,
+            reason: reason.to_owned(),
+            seed: self.config.seed.0,
+            run_directory: self.directory.path().display().to_string(),
+            report: self.page().display().to_string(),
+            detected_after_s: detected.as_ref().map(|(time_ns, _)| *time_ns as f64 / 1e9),
+            detected_by: detected.map(|(_, checker)| checker.to_owned()),
+        })
     }
 }
 

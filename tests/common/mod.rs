@@ -4,8 +4,6 @@
 
 #![allow(dead_code, reason = "each file uses a part of this")]
 
-pub mod schema;
-
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::fs;
@@ -94,14 +92,11 @@ impl Finished {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("no JSON: {error}\n{self:?}"))
     }
 
-    /// Returns the run directory from `labrys test --json`, after validating the output and `verdict.json` against their schemas
-    /// and against `labrys check`.
+    /// Returns the run directory from `labrys test --json`, which must have a verdict.
     pub fn run_directory(&self) -> PathBuf {
         let json = self.json();
-        assert_eq!(schema::violations("test", &json), Vec::<String>::new());
         let directory = PathBuf::from(json["run_directory"].as_str().expect("the field run_directory"));
-        assert_eq!(schema::violations("verdict", &verdict(&directory)), Vec::<String>::new());
-        expect_same_verdict_from_check(&directory);
+        assert_eq!(verdict(&directory)["validity"], json["validity"]);
         directory
     }
 }

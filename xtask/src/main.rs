@@ -94,6 +94,11 @@ fn test(args: &[String]) -> Result<()> {
     if all {
         let separator = (!args.iter().any(|arg| arg == "--")).then_some("--");
         command.envs(FULL_SIZE).args(separator).arg("--include-ignored");
+        // Other people's histories are not in the repository, and cannot be installed.
+        if !Path::new("../shared").exists() {
+            eprintln!("xtask: ../shared is missing, so the tests of the external corpus are filtered out");
+            command.args(["--skip", "external_corpus_"]);
+        }
     }
     succeed(&mut command)
 }

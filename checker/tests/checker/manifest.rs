@@ -72,7 +72,7 @@ fn verdict(row: &Row) -> Verdict {
 
 #[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn every_row_of_the_manifest_about_linearizability_has_its_verdict() {
+fn external_corpus_has_its_linearizability_verdicts() {
     let rows = rows(&directory());
     assert!(rows.len() > 90, "the manifest has {} rows about linearizability", rows.len());
     let models: BTreeSet<&str> = rows.iter().map(|row| row.model.as_str()).collect();
@@ -140,7 +140,7 @@ fn is_linearizable(minimal: &MinimalHistory, initial: &Value) -> bool {
 
 #[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn every_invalid_row_has_a_minimal_counterexample_that_brute_force_confirms() {
+fn external_corpus_counterexamples_are_confirmed_by_brute_force() {
     let mut sizes = Vec::new();
     let mut models = BTreeSet::new();
     for row in rows(&directory()).iter().filter(|row| row.verdict == "invalid") {

@@ -425,8 +425,9 @@ fn long_fork_matches_its_definition() {
     });
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn histories_of_elle_cli_have_their_verdicts() {
+fn external_corpus_of_elle_cli_has_its_verdicts() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/elle-cli/jepsen");
     let expected = [
         ("bank.edn", "bank", Validity::Valid),
@@ -440,7 +441,7 @@ fn histories_of_elle_cli_have_their_verdicts() {
         ("set_full.edn", "set-full", Validity::Valid),
         ("set_full.json", "set-full", Validity::Valid),
     ];
-    for (file, name, validity) in expected.into_iter().filter(|(file, ..)| directory.join(file).exists()) {
+    for (file, name, validity) in expected {
         let history = read_history(directory.join(file), &ReadOptions::default()).expect("a history").history;
         let config = CheckConfig::linearizable(name, None).expect("a specification");
         let verdict = check(&history, &config).unwrap_or_else(|error| panic!("{file}: {error}"));

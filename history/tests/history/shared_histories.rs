@@ -1,6 +1,5 @@
 //! Reads the external corpus in `../shared/histories`, which is not part of this repository.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use labrys_history::{EventKind, History, ReadOptions, ReadReport, read_bytes, read_history};
@@ -11,14 +10,9 @@ fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories")
 }
 
-/// The files of the manifest with their formats; none, which is said, on a machine that has no such directory.
+/// Returns the files of the manifest, with their formats.
 fn files() -> Vec<(PathBuf, String)> {
-    let Ok(manifest) = std::fs::read_to_string(directory().join("MANIFEST.tsv")) else {
-        // Not the macro, whose words a test that passes keeps to itself.
-        let skipped = format!("SKIPPED: there are no histories in {}\n", directory().display());
-        let _ = std::io::stderr().write_all(skipped.as_bytes());
-        return Vec::new();
-    };
+    let manifest = std::fs::read_to_string(directory().join("MANIFEST.tsv")).unwrap();
     let file = |row: &str| {
         let mut columns = row.split('\t');
         (directory().join(columns.next().unwrap()), columns.next().unwrap().to_owned())
@@ -52,8 +46,9 @@ fn counted_by_reader(history: &History) -> [usize; 4] {
         .map(|kind| history.events().iter().filter(|event| event.kind == kind).count())
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn every_history_is_read_whole_and_is_the_same_after_both_of_our_formats() {
+fn external_corpus_is_read_completely_and_round_trips() {
     let mut read_in_all = [0; 3];
     for (path, format) in files() {
         let file = path.display();
@@ -78,14 +73,12 @@ fn every_history_is_read_whole_and_is_the_same_after_both_of_our_formats() {
         }
         read_in_all[number] += 1;
     }
-    assert!(files().is_empty() || read_in_all == [52, 116, 5], "{read_in_all:?}");
+    assert!(read_in_all == [52, 116, 5], "{read_in_all:?}");
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn elle_clis_json_and_its_translation_to_edn_say_the_same() {
-    if files().is_empty() {
-        return;
-    }
+fn external_corpus_has_equal_histories_in_json_and_edn() {
     for name in ["elle-cli/elle/rw-register", "elle-cli/jepsen/set_full"] {
         let of =
             |extension: &str| read(&directory().join(format!("{name}.{extension}"))).history.into_events();
@@ -100,8 +93,9 @@ fn elle_clis_json_and_its_translation_to_edn_say_the_same() {
     }
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn a_log_of_jepsens_and_its_translation_to_edn_say_the_same() {
+fn external_corpus_has_equal_histories_in_jepsen_logs_and_edn() {
     for (edn, _) in files().into_iter().filter(|(path, _)| path.parent().unwrap().ends_with("jepsen-edn")) {
         let log =
             directory().join("porcupine/jepsen-log").join(edn.file_name().unwrap()).with_extension("log");

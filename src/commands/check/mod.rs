@@ -17,6 +17,7 @@ use labrys_history::{EventKind, History, ReadError, ReadOptions, ReadReport, rea
 use labrys_reports::ci::Suite;
 use labrys_reports::{Inputs, RunDescription, counterexample, linearizations, report, scope, summary};
 use labrys_sanitize::text;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::exit::{self, Failure, Outcome};
@@ -29,15 +30,20 @@ use options::Files;
 /// Reading gets at least this long, so that a tiny time limit still tests the checker.
 const MIN_READING_TIME: Duration = Duration::from_secs(2);
 
-/// The result for one history: a row of the table, and of the JSON.
-#[derive(Default, Serialize)]
-struct Row {
+/// The result for one history. It has either a verdict or an error.
+#[derive(Default, Serialize, JsonSchema)]
+#[schemars(rename = "FileResult")]
+pub(super) struct Row {
+    /// The path of the history.
     file: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     verdict: Option<Verdict>,
+    /// Why the history could not be checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// The number of operations.
     operations: usize,
+    /// The duration of reading and checking.
     milliseconds: f64,
     #[serde(skip)]
     code: u8,

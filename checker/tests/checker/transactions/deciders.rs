@@ -170,13 +170,14 @@ fn a_violation_that_no_anomaly_shows_is_explained() {
 
 /// Returns the files below a directory, recursively.
 fn files(directory: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten();
+    let entries = std::fs::read_dir(directory).expect("the directory exists");
     let paths = entries.map(|entry| entry.expect("a directory can be read").path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn histories_of_awdit_satisfy_the_level_of_their_directory_and_no_stronger_one() {
+fn external_corpus_of_awdit_satisfies_exactly_the_level_of_each_directory() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/awdit");
     let levels = ["read-committed", "read-atomic", "causal"];
     for (strongest, name) in ["none"].into_iter().chain(levels).enumerate() {

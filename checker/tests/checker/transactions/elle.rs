@@ -4,7 +4,6 @@
 //! [:serializable]}`.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use labrys_checker::Isolation;
@@ -40,15 +39,10 @@ fn text(path: &Path) -> Option<String> {
     std::fs::read_to_string(path).ok()
 }
 
-/// Returns the rows, except [`DISAGREEMENTS`]. Without the corpus, prints a notice and returns none.
+/// Returns the rows, except [`DISAGREEMENTS`].
 fn rows() -> Vec<Row> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
-    let Some(manifest) = text(&directory.join("MANIFEST.tsv")) else {
-        // `eprintln!` would be captured by the test harness.
-        let skipped = "SKIPPED: Elle's histories, for there is no ../shared/histories beside this checkout\n";
-        let _ = std::io::stderr().write_all(skipped.as_bytes());
-        return Vec::new();
-    };
+    let manifest = text(&directory.join("MANIFEST.tsv")).expect("the corpus has a manifest");
     let row = |line: &str| {
         let columns: Vec<&str> = line.split('\t').collect();
         let [file, format, model, _, against, verdict, ..] = columns[..] else {
@@ -74,8 +68,9 @@ fn isolation(data: DataModel, level: Level) -> Isolation {
     Isolation { level, initial: Initial::Inferred, ..Isolation::of(data) }
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn verdicts_match_the_manifest() {
+fn external_corpus_has_its_transactional_verdicts() {
     for row in rows().iter().filter(|row| !row.file.to_string_lossy().contains("/unit/")) {
         let asked = if row.is_serializable { level("serializable") } else { Level::default() };
         let verdict = check_operations(&read(row), isolation(row.data, asked));
@@ -198,8 +193,9 @@ fn is_a(name: &str, wanted: &str) -> bool {
     }
 }
 
+#[labrys_prerequisites::requires("../../shared/histories")]
 #[test]
-fn anomalies_and_levels_match_elles_unit_tests() {
+fn external_corpus_has_the_anomalies_and_levels_of_elles_unit_tests() {
     let mut tests = 0;
     for row in rows().iter().filter(|row| row.file.to_string_lossy().contains("/unit/")) {
         let name = row.file.display().to_string();
