@@ -4,7 +4,7 @@ use labrys_history::{Event, EventKind, FOUND, History, Step, Value, is_read};
 use rustc_hash::FxHashSet;
 
 use super::question::{Question, keys_in_argument};
-use crate::linearizable::Initial;
+use crate::initial::Initial;
 use crate::models::elements;
 
 fn client_events(history: &History) -> impl Iterator<Item = &Event> {
