@@ -175,7 +175,7 @@ fn cases() -> Vec<Case> {
             edn("0 txn [[:append :x 1]]; 1 txn [[:append :x 1]]"),
             "--consistency snapshot-isolation",
             254,
-            "has 1, which event 0 writes too",
+            "found 1, which event 0 writes too",
         ),
         (
             "fractured-read.edn",

@@ -55,8 +55,7 @@ fn there_and_back_is_the_same_history_and_a_loss_is_reported() {
     convert(directory, "b.edn c.jsonl").expect_code(0);
     assert_eq!(read(directory, "b.edn"), (Format::Edn, history()));
     assert_eq!(read(directory, "c.jsonl"), (Format::JsonLines, history()));
-    convert(directory, "c.jsonl d.json")
-        .expect_words(&["note: 1 events of the nemesis and of other named processes"]);
+    convert(directory, "c.jsonl d.json").expect_words(&["note: 1 nemesis and observer events were omitted"]);
     convert(directory, "d.json e.jsonl").expect_code(0);
     assert_eq!(read(directory, "e.jsonl").1.operations(), history().operations());
 }

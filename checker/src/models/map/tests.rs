@@ -8,8 +8,8 @@ use rand::Rng as _;
 
 use crate::models::testing::{Answer, Called, Object, agrees_with_brute_force};
 
-/// Keys that are empty at first and can become so again, or hold the empty text at first and never become empty.
-/// `MANY`: mostly each text once, and no more about inequality than others say of it; so that it can be told how a value came about.
+/// Keys with string values. With `EMPTY` they start absent and can be deleted; otherwise they start as "". With `MANY`,
+/// strings are mostly unique, so a value reveals the appends that built it.
 struct Texts<const EMPTY: bool, const KEYS: i64, const MANY: bool = false>;
 
 impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPTY, KEYS, MANY> {
@@ -95,7 +95,8 @@ impl<const EMPTY: bool, const KEYS: i64, const MANY: bool> Object for Texts<EMPT
     }
 }
 
-/// Maps under 0, and lists under 1, whose elements may be keys: `[1 2]` is what is under 1, and not 2. They come back in another form.
+/// Key 0 holds a map, and key 1 a list whose elements may equal keys, so `[1 2]` is a value and not a `[key value]`
+/// pair. Reads may return them in another representation.
 struct Collections;
 
 impl Object for Collections {
@@ -166,7 +167,7 @@ fn the_model_agrees_with_brute_force_on_unique_texts() {
     agrees_with_brute_force::<Texts<true, 1, true>>(&outcomes);
 }
 
-/// `:x` and `:y` are 0 at first, `:z` is nothing.
+/// `:x` and `:y` start at 0, and `:z` is absent.
 struct Registers;
 
 type State = BTreeMap<Value, Value>;
@@ -202,7 +203,7 @@ impl Object for Registers {
         Called { process, key: None, f: "txn", argument: Value::vector(steps) }
     }
 
-    /// Some transactions say only at their end what they did.
+    /// An empty transaction reveals its steps only in its completion.
     fn answers(state: &State, call: &Called) -> Vec<(Answer, State)> {
         let [x, y] = ["x", "y"].map(Value::keyword);
         match call.argument.as_sequence().unwrap() {
