@@ -87,7 +87,7 @@ impl<'t> Object<'t> {
         };
         let is_torn_event =
             !self.is_complete && self.fields.iter().all(|(name, _)| NATIVE_FIELDS.contains(&&**name));
-        if has("process") && has("kind") && has("f") && !has("time") || is_torn_event {
+        if has("process") && has("kind") && has("f") && (has("time_ns") || !has("time")) || is_torn_event {
             Format::JsonLines
         } else if has("ClientId") && has_all(&["kind", "id"])
             || has_all(&["call", "return"])
