@@ -218,6 +218,6 @@ impl<D: Discipline> Model for Container<D> {
     }
 
     fn describe_state(&self, state: &D::State) -> String {
-        format!("{} = {}", D::VOCABULARY.object, shape::list_in_words(state.values()))
+        format!("{} = {}", D::VOCABULARY.object, shape::format_list(state.values()))
     }
 }

@@ -244,7 +244,7 @@ impl Model for Lease {
             state.leases.iter().filter(|(_, is_live)| *is_live).map(|(lease, _)| *lease).collect();
         let leases = match live.is_empty() {
             true => "no lease".to_owned(),
-            false => format!("leases {}", shape::list_in_words(&live)),
+            false => format!("leases {}", shape::format_list(&live)),
         };
         match &state.key {
             Some((value, lease)) => format!("{leases}, the key holds {value} with lease {lease}"),

@@ -103,7 +103,7 @@ impl Model for List {
         let (ListCall::Read(read) | ListCall::Append(read)) = call;
         let (read, holds) = (elements(read), holds.forwards());
         if read.len().max(holds.len()) <= SHOWN_WHOLE {
-            let (read, holds) = (shape::list_in_words(read), shape::list_in_words(holds));
+            let (read, holds) = (shape::format_list(read), shape::format_list(holds));
             return format!("read {read}, but the list is {holds}");
         }
         match read.iter().zip(&holds).position(|(read, &holds)| read != holds) {
@@ -140,12 +140,12 @@ impl Model for List {
     fn describe_call(&self, call: &ListCall) -> String {
         match call {
             ListCall::Append(value) => format!("append {value}"),
-            ListCall::Read(read) => format!("read → {}", shape::list_in_words(elements(read))),
+            ListCall::Read(read) => format!("read → {}", shape::format_list(elements(read))),
         }
     }
 
     fn describe_state(&self, holds: &Chain<Value>) -> String {
-        format!("list = {}", shape::list_in_words(holds.forwards()))
+        format!("list = {}", shape::format_list(holds.forwards()))
     }
 }
 

@@ -214,13 +214,13 @@ impl Model for Log {
             LogCall::Send(value, None) => format!("send {value} → unknown offset"),
             LogCall::Poll(from, records, _) => {
                 let values = records.iter().map(|(offset, value)| format!("{offset}: {value}"));
-                format!("poll from {from} → {}", shape::list_in_words(values))
+                format!("poll from {from} → {}", shape::format_list(values))
             }
         }
     }
 
     fn describe_state(&self, log: &Chain<Value>) -> String {
-        format!("log = {}", shape::list_in_words(log.forwards()))
+        format!("log = {}", shape::format_list(log.forwards()))
     }
 }
 

@@ -133,7 +133,7 @@ impl OrderedStep {
                     Some(value) => format!("{key} = {value}"),
                     None => key.to_string(),
                 };
-                format!("read {keys} → {}", shape::list_in_words(found.iter().map(entry)))
+                format!("read {keys} → {}", shape::format_list(found.iter().map(entry)))
             }
             OrderedStep::Put(key, value) => format!("put {key} {value}"),
             OrderedStep::Delete(keys, 0, usize::MAX) => format!("delete {keys}"),
@@ -309,6 +309,6 @@ impl Model for OrderedMap {
     }
 
     fn describe_state(&self, store: &Store) -> String {
-        format!("map = {}", shape::list_in_words(store.iter().map(|(key, value)| format!("{key} = {value}"))))
+        format!("map = {}", shape::format_list(store.iter().map(|(key, value)| format!("{key} = {value}"))))
     }
 }

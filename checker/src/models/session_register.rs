@@ -146,8 +146,8 @@ impl Model for SessionRegister {
 
     fn describe_state(&self, versions: &Versions) -> String {
         let seen = versions.seen.iter().map(|(session, position)| format!("{session}: {position}"));
-        let values = shape::list_in_words(versions.values.forwards());
-        format!("register was {values}, seen up to {}", shape::list_in_words(seen))
+        let values = shape::format_list(versions.values.forwards());
+        format!("register was {values}, seen up to {}", shape::format_list(seen))
     }
 }
 

@@ -342,12 +342,12 @@ impl Model for Set {
             SetCall::Change(member, true) => format!("add {} → true", member.value),
             SetCall::Change(member, false) => format!("remove {} → true", member.value),
             SetCall::Contains(member, answer) => format!("contains {} → {answer}", member.value),
-            SetCall::Members { values, .. } => format!("read → {}", shape::list_in_words(values)),
+            SetCall::Members { values, .. } => format!("read → {}", shape::format_list(values)),
         }
     }
 
     fn describe_state(&self, state: &Members) -> String {
-        format!("set = {}", shape::list_in_words(self.members(state)))
+        format!("set = {}", shape::format_list(self.members(state)))
     }
 }
 

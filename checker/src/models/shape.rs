@@ -117,7 +117,7 @@ pub(crate) fn process(operation: &Operation) -> Value {
 }
 
 /// Formats values as `[1 2 3]`, truncating long lists.
-pub(crate) fn list_in_words(values: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+pub(crate) fn format_list(values: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     let (mut words, mut length) = (String::new(), 0);
     for value in values {
         if length < MAX_SHOWN_ELEMENTS {

@@ -90,7 +90,7 @@ fn every_row_of_every_table_is_drawn() {
 #[test]
 fn any_ten_seeds_in_a_row_have_each_of_the_main_workloads() {
     let main = ["register", "list-append", "lease", "lock", "watch"];
-    // The spacing depends on the order. This is the default system's.
+    // The rotation depends on the order of the workloads, so use the default system's.
     let offered = "'list-append', 'rw-register', 'lease', 'lock', 'watch', 'set', 'counter', 'bank']";
     let description =
         Description::parse(&SYSTEM.replace("'lease', 'watch']", offered), Path::new("system.toml"));

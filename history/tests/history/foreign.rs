@@ -2,7 +2,7 @@
 
 use labrys_history::{EventKind, Format, Process, ReadOptions, Value, read_bytes, read_value};
 
-use crate::support::{error_of, events_in_words, in_words, read};
+use crate::support::{error_of, formatted_events, formatted_operations, read};
 
 #[test]
 fn a_vector_a_list_and_a_stream_are_the_same_history() {
@@ -86,7 +86,7 @@ fn a_drain_is_read_as_dequeues_that_begin_and_end_with_it() {
          {:type :invoke, :f :drain, :process 3}{:type :fail, :f :drain, :process 3}",
     );
     assert_eq!(
-        events_in_words(&report),
+        formatted_events(&report),
         [
             "3 invoke dequeue nil",
             "4 invoke dequeue nil",
@@ -112,7 +112,7 @@ fn a_crashed_drain_may_have_taken_elements_that_were_not_seen_again() {
          {:type :info, :f :drain, :value :timeout, :process 2}",
     );
     // One value is missing. Either crashed drain may have taken it, and the first can stand for both.
-    assert_eq!(events_in_words(&report)[8..], ["1 invoke dequeue nil"]);
+    assert_eq!(formatted_events(&report)[8..], ["1 invoke dequeue nil"]);
 }
 
 #[test]
@@ -126,9 +126,9 @@ fn independent_values_are_split_where_the_reader_is_told_so() {
     for (text, wrong) in [(edn, edn.replace("[7 1]", "[7]")), (json, json.replace("[7,1]", "[7]"))] {
         let options = ReadOptions { independent: Some(true), ..ReadOptions::default() };
         let split = read_bytes(text.as_bytes(), "h", &options).unwrap();
-        assert_eq!(in_words(&split), ["0 add 7 1 -> info"]);
+        assert_eq!(formatted_operations(&split), ["0 add 7 1 -> info"]);
         assert_eq!(split.history.events()[0].key, None);
-        assert_eq!(in_words(&read(text)), ["0 add - [7 1] -> info"]);
+        assert_eq!(formatted_operations(&read(text)), ["0 add - [7 1] -> info"]);
         let error = read_bytes(wrong.as_bytes(), "h", &options).unwrap_err().to_string();
         assert_eq!(error, "h:2:16: expected a value [key value], found [7]");
     }

@@ -2,7 +2,7 @@
 
 use labrys_history::{Event, Format, Value, read_value};
 
-use crate::support::{events_in_words, read};
+use crate::support::{formatted_events, read};
 
 #[test]
 fn a_keyword_in_place_of_the_value_of_a_client_is_an_error_and_no_value() {
@@ -18,7 +18,7 @@ fn a_keyword_in_place_of_the_value_of_a_client_is_an_error_and_no_value() {
          INFO  jepsen.util - Waiting for something\n",
     );
     let expected = ["0 fail read nil", "1 info write 4", "2 ok read :a", "nemesis info start :majority"];
-    assert_eq!(events_in_words(&report)[3..], expected);
+    assert_eq!(formatted_events(&report)[3..], expected);
     let errors: Vec<Option<&Value>> = report.history.events()[3..].iter().map(Event::error).collect();
     let refused = read_value("[:a \"b\"]").unwrap();
     assert_eq!(errors, [Some(&Value::keyword("timed-out")), Some(&refused), None, None]);
@@ -33,7 +33,7 @@ fn history_txt_has_operations_without_a_logger() {
         let report = read(&text);
         assert_eq!(report.format, Format::JepsenLog);
         assert_eq!(
-            events_in_words(&report),
+            formatted_events(&report),
             [
                 "0 invoke write 1",
                 "nemesis info start \"#<Object foo>\"",

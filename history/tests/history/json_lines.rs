@@ -2,7 +2,7 @@
 
 use labrys_history::{Details, Event, EventKind, Format, Process, ReadError, ReadReport, Value, read_value};
 
-use crate::support::{in_words, read_as, warnings};
+use crate::support::{formatted_operations, read_as, warnings};
 
 fn read(text: &str) -> Result<ReadReport, ReadError> {
     read_as(text, Format::JsonLines)
@@ -108,7 +108,7 @@ fn the_names_of_functions_are_shared_between_events() {
 fn a_process_goes_on_after_info_as_if_it_were_another() {
     let info = ok(1, 0, 3).replace("ok", "info");
     let report = read(&(invoke(0, 0, 3) + &info + &invoke(2, 0, 3) + &ok(3, 0, 3))).unwrap();
-    assert_eq!(in_words(&report), ["3 read - nil -> info", "3 read - nil -> nil"]);
+    assert_eq!(formatted_operations(&report), ["3 read - nil -> info", "3 read - nil -> nil"]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use labrys_history::{
     Details, Event, EventKind, Format, History, Process, Value, WriteError, read_value, write_history,
 };
 
-use crate::support::{in_words, read, read_as};
+use crate::support::{formatted_operations, read, read_as};
 
 fn write(history: &History) -> (String, Vec<String>) {
     let mut text = Vec::new();
@@ -143,7 +143,7 @@ fn requests_to_etcd_are_operations_on_a_map() {
     .concat();
     let report = read(&text);
     assert_eq!(
-        in_words(&report),
+        formatted_operations(&report),
         [
             "0 put \"x\" \"1\" -> \"1\"",
             "1 get \"x\" nil -> \"1\"",

@@ -2,7 +2,7 @@
 
 use labrys_history::{Outcome, ReadError, ReadOptions, read_bytes};
 
-use crate::support::{error_of, in_words, read};
+use crate::support::{error_of, formatted_operations, read};
 
 /// Rows `FIELDS => f key argument -> completion`, for a record with a client and times.
 const SHAPES: &str = r#"
@@ -21,7 +21,7 @@ const SHAPES: &str = r#"
 fn standard_fields_need_no_option() {
     for (fields, expected) in SHAPES.lines().filter_map(|row| row.split_once(" => ")) {
         assert_eq!(
-            in_words(&read(&format!(r#"{{"client":0,{fields},"start":0,"end":1}}"#))),
+            formatted_operations(&read(&format!(r#"{{"client":0,{fields},"start":0,"end":1}}"#))),
             [format!("0 {expected}")]
         );
     }
@@ -46,7 +46,7 @@ fn the_proposed_options_read_the_file() {
         }
     }
     assert_eq!(
-        in_words(&read_bytes(text, "h", &options).unwrap()),
+        formatted_operations(&read_bytes(text, "h", &options).unwrap()),
         [r#"3 put "a" 1 -> fail"#],
         "{proposed:?}"
     );

@@ -22,7 +22,7 @@ pub fn warnings(report: &ReadReport) -> Vec<String> {
 }
 
 /// Formats each operation as `process f key value -> completion`.
-pub fn in_words(report: &ReadReport) -> Vec<String> {
+pub fn formatted_operations(report: &ReadReport) -> Vec<String> {
     let word = |operation: &labrys_history::Operation| {
         let key = operation.key().map_or("-".to_owned(), ToString::to_string);
         let completion = match operation.completion() {
@@ -35,7 +35,7 @@ pub fn in_words(report: &ReadReport) -> Vec<String> {
 }
 
 /// Formats each event as `process kind f value`.
-pub fn events_in_words(report: &ReadReport) -> Vec<String> {
+pub fn formatted_events(report: &ReadReport) -> Vec<String> {
     let events = report.history.events().iter();
     events.map(|event| format!("{} {} {} {}", event.process, event.kind, event.f, event.value)).collect()
 }

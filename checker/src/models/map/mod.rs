@@ -185,7 +185,7 @@ impl Model for Map {
             entries = entries.with(key.clone(), value.clone());
         }
         let entries = entries.iter().map(|(key, value)| format!("{key} = {value}"));
-        match (shape::list_in_words(entries), &self.default_value) {
+        match (shape::format_list(entries), &self.default_value) {
             (entries, Value::Nil) => format!("map = {entries}"),
             (entries, default_value) => format!("map = {entries}, other keys = {default_value}"),
         }

@@ -39,9 +39,9 @@ pub enum ResourceFault {
     MemoryMarginKib(u64),
 }
 
-/// More than one CPU would rarely be a limit.
+/// Valid CPU limits. A limit above one CPU would rarely be reached.
 const SHARE_PERCENT: RangeInclusive<u32> = 1..=100;
-/// From a few pages, the least that a process can move into, to 1 TiB.
+/// Valid memory margins: from a few pages to 1 TiB.
 const MARGIN_KIB: RangeInclusive<u64> = 64..=1 << 30;
 
 impl ResourceFault {

@@ -98,11 +98,11 @@ struct Alarm {
 }
 
 pub fn run(files: &[&'static DefectFile], arguments: &Arguments) -> anyhow::Result<u8> {
-    if arguments.markdown.is_some() && !arguments.set_aside {
-        return Err(invalid("--markdown", "the table has all defects. Add --set-aside".to_owned()).into());
+    if arguments.markdown.is_some() && !arguments.held_out {
+        return Err(invalid("--markdown", "the table has all defects. Add --held-out".to_owned()).into());
     }
     let is_wanted =
-        |file: &&&DefectFile| arguments.set_aside || !arguments.only.is_empty() || !file.is_held_out();
+        |file: &&&DefectFile| arguments.held_out || !arguments.only.is_empty() || !file.is_held_out();
     let files: Vec<&'static DefectFile> = files.iter().filter(is_wanted).copied().collect();
     let started = Instant::now();
     let defects = search_all(&files, arguments);
@@ -329,8 +329,7 @@ fn is_found_by_all(searches: &[Search]) -> bool {
 /// The table of `docs/results.md`.
 fn markdown(defects: &[DefectResult], correct_store: &CorrectStore) -> String {
     let mut text = String::new();
-    let groups =
-        [("Defects that the defaults may be tuned to", false), ("Defects that were set aside", true)];
+    let groups = [("Defects that the defaults may be tuned to", false), ("Held-out defects", true)];
     for (title, is_held_out) in groups {
         let defects = || defects.iter().filter(move |defect| defect.is_held_out == is_held_out);
         let count = defects().count();
@@ -412,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_reports_the_defects_that_were_set_aside_apart() {
+    fn the_table_reports_the_defects_that_were_held_out_separately() {
         let result = |defect, is_held_out, all, black_box| DefectResult {
             defect,
             is_held_out,
@@ -427,14 +426,14 @@ mod tests {
         ];
         let correct_store = CorrectStore { runs: 5, ..CorrectStore::default() };
         let text = markdown(&defects, &correct_store);
-        let (tuned, set_aside) = text.split_once("Defects that were set aside").expect("both groups");
+        let (tuned, held_out) = text.split_once("Held-out defects").expect("both groups");
         assert!(tuned.contains("| `seen` | 1/1 | 1 | 30 | 1/1 | 3 | 89 | linearizable |\n"), "{text}");
         assert!(
             tuned.contains("every seed: 1 of 1; with black boxes: 1 of the 1 that clients can see."),
             "{text}"
         );
-        assert!(set_aside.contains("| `unseen` | 1/1 | 2 | 59 | 0/1 | – | – | log-matching |\n"), "{text}");
-        assert!(set_aside.contains("5 runs, false alarms: 0, unknown: 0."), "{text}");
+        assert!(held_out.contains("| `unseen` | 1/1 | 2 | 59 | 0/1 | – | – | log-matching |\n"), "{text}");
+        assert!(held_out.contains("5 runs, false alarms: 0, unknown: 0."), "{text}");
     }
 
     #[test]
@@ -464,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn about_a_third_of_the_defects_is_set_aside() {
+    fn about_a_third_of_the_defects_is_held_out() {
         let files = &*labrys_simulator::defects::DEFECTS;
         let count = files.iter().filter(|file| file.is_held_out()).count();
         assert!((files.len() / 5..=files.len() / 2).contains(&count), "{count} of {}", files.len());

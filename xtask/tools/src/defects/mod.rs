@@ -44,7 +44,7 @@ pub struct Arguments {
     defaults: bool,
     /// With --defaults: include the held-out defects, to which the defaults must not be tuned
     #[arg(long, requires = "defaults")]
-    set_aside: bool,
+    held_out: bool,
     /// With --defaults: maximum number of runs per defect and seed; at most 100 with black-box checks [default: 10 on real nodes,
     /// 1000 in the simulator]
     #[arg(long, value_name = "N", requires = "defaults", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
