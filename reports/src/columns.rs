@@ -15,7 +15,7 @@ use crate::facts::{Facts, REASON_LIMIT, outcome};
 use crate::faults::Fault;
 use crate::logs::Logs;
 use crate::nodes::Node;
-use crate::proof::{Proof, Statement, anomaly_name};
+use crate::proof::{Proof, Statement, leading_name};
 use crate::violations::{Violation, find};
 
 /// Size budget of the string table. It bounds the page when values keep growing, as lists do.
@@ -251,8 +251,7 @@ fn statement_row(facts: &Facts<'_>, keys: &BTreeMap<&str, i64>, statement: &Stat
     let shared = of_operations.next().flatten().filter(|first| of_operations.all(|key| key == Some(*first)));
     let title = match statement.evidence {
         labrys_checker::verdict::Evidence::Anomaly(anomaly) => display_name(&anomaly.name),
-        _ if statement.check.reason.contains(statement.what) => anomaly_name(statement.check),
-        _ => display_name(&statement.check.checker),
+        _ => leading_name(statement.what).unwrap_or_else(|| display_name(&statement.check.checker)),
     };
     json!({
         "key": shared.and_then(|key| keys.get(display_key(key).as_str()).copied()).unwrap_or(-1),

@@ -120,8 +120,8 @@ fn mentioned(text: &str) -> impl Iterator<Item = u64> {
     text.split('#').skip(1).filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
 }
 
-/// Reduces a long counterexample to the operations that make the contradiction, and summarizes the others. It keeps the `culprit`, the
-/// operations that `reason` mentions, and then those that completed last.
+/// Reduces a long counterexample to the operations that make the contradiction, and summarizes the others. It keeps the `culprit` and
+/// the operations that `reason` mentions or, if there are none, those that completed last.
 pub(crate) fn abridge(
     minimal: &MinimalHistory,
     culprit: u64,
@@ -136,7 +136,9 @@ pub(crate) fn abridge(
         let index = operation.operation;
         std::cmp::Reverse((index == culprit, named.contains(&index), operation.completed_at, index))
     });
-    let (kept, rest) = ranked.split_at_mut(ABRIDGED);
+    let is_named = |operation: &&&MinimalOperation| operation.operation != culprit && named.contains(&operation.operation);
+    let others = ranked.iter().filter(is_named).count();
+    let (kept, rest) = ranked.split_at_mut(if others == 0 { ABRIDGED } else { ABRIDGED.min(others + 1) });
     let began = kept[0].invoked_at;
     let mut groups: BTreeMap<(usize, String), u64> = BTreeMap::new();
     for operation in rest.iter() {
@@ -158,7 +160,7 @@ pub(crate) fn abridge(
     parts.extend((groups.len() > 6).then(|| "others".to_owned()));
     kept.sort_by_key(|operation| (operation.invoked_at, operation.operation));
     let operations = kept.iter().map(|operation| (*operation).clone()).collect();
-    let omitted = format!("{} not shown: {}.", count(rest.len() as u64), parts.join(", "));
+    let omitted = format!("Not shown: {}.", parts.join(", "));
     (MinimalHistory { operations, is_minimal: minimal.is_minimal }, Some(omitted))
 }
 
@@ -216,21 +218,14 @@ pub(crate) fn statements<'a>(
     all.into_iter().filter_map(statement).take(STATEMENTS_LIMIT).collect()
 }
 
-/// Returns the name of the anomaly that a failed check found: `Stale read`, `G-single-item`. Checkers start their reason with it, as
-/// `NAME: …` or `NAME on key KEY: …`. Otherwise the checker's name stands in.
+/// Returns the name of the anomaly that a failed check found: `Stale read`, `G-single-item`. If it names none, the checker's
+/// name stands in.
 pub(crate) fn anomaly_name(check: &CheckVerdict) -> String {
     let anomaly = check.all_evidence().find_map(|evidence| match evidence {
         Evidence::Anomaly(anomaly) if is_violation(check, evidence) => Some(with_common_name(&anomaly.name)),
         _ => None,
     });
-    let named = || {
-        let (head, _) = check.reason.split_once(": ")?;
-        let name = head.split(" on key ").next()?;
-        let is_word = |c: char| c.is_ascii_alphabetic() || c == ' ' || c == '-';
-        let is_name = name.starts_with(char::is_uppercase) && name.len() <= 40 && name.chars().all(is_word);
-        (is_name && !name.contains(" is not ")).then(|| name.to_owned())
-    };
-    anomaly.or_else(named).unwrap_or_else(|| match check.checker.as_str() {
+    anomaly.or_else(|| leading_name(&check.reason)).unwrap_or_else(|| match check.checker.as_str() {
         "linearizable" => "Not linearizable".to_owned(),
         "available" => "Unavailable".to_owned(),
         "no-crashes" => "Node crash".to_owned(),
@@ -238,6 +233,14 @@ pub(crate) fn anomaly_name(check: &CheckVerdict) -> String {
         "replicas-agree" => "Diverging replicas".to_owned(),
         checker => format!("Violation of {}", display_name(checker)),
     })
+}
+
+/// Returns the name at the start of a checker's message: `NAME: …` or `NAME on key KEY: …`.
+pub(crate) fn leading_name(message: &str) -> Option<String> {
+    let name = message.split_once(": ")?.0.split(" on key ").next()?;
+    let is_word = |c: char| c.is_ascii_alphabetic() || c == ' ' || c == '-';
+    let is_name = name.starts_with(char::is_uppercase) && name.len() <= 40 && name.chars().all(is_word);
+    (is_name && !name.contains(" is not ") && !name.starts_with("The ")).then(|| name.to_owned())
 }
 
 /// Adds the common name to one of Adya's phenomena: `G1a (aborted read)`.
@@ -271,10 +274,11 @@ mod tests {
             MinimalHistory { operations: (0..=50).map(|n| operation(2 * n)).collect(), is_minimal: true };
         let (kept, omitted) = abridge(&minimal, 100, "#100 missed #6, and ## is no event");
         let kept: Vec<u64> = kept.operations.iter().map(|operation| operation.operation).collect();
-        assert_eq!(kept, [6, 92, 94, 96, 98, 100]);
+        assert_eq!(kept, [6, 100]);
+        assert_eq!(abridge(&minimal, 100, "#100").0.operations[0].operation, 90);
         assert_eq!(
             omitted.unwrap(),
-            "45 not shown: 44 × add completed before #100 began, 1 × add still open."
+            "Not shown: 48 × add completed before #100 began, 1 × add still open."
         );
     }
 }

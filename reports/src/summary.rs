@@ -28,6 +28,8 @@ const CONFIGURATIONS_SHOWN: usize = 3;
 const VIOLATIONS_EXPLAINED: usize = 2;
 /// Maximum number of anomalies that are explained. The rest are only counted.
 const ANOMALIES_EXPLAINED: usize = 4;
+/// Maximum number of violations that are listed for each other checker.
+const CASES_SHOWN: usize = 12;
 /// Maximum number of transactions and dependencies listed per anomaly.
 const TRANSACTIONS_SHOWN: usize = 12;
 /// Maximum length of untrusted text, in characters.
@@ -445,11 +447,19 @@ pub(crate) fn anomaly_lines(out: &mut String, anomaly: &IsolationAnomaly) {
 
 fn broken(out: &mut String, facts: &Facts<'_>, paint: Paint) {
     for check in &facts.inputs.verdict.checks {
-        for evidence in check.all_evidence() {
-            if let Evidence::Broken { what, events } = evidence {
-                let heading = paint.bold(&format!("{} is violated", display_name(&check.checker)));
-                let _ = writeln!(out, "\n{heading}\n  {}", statement(what, events));
-            }
+        let cases = check.all_evidence().filter_map(|evidence| match evidence {
+            Evidence::Broken { what, events } => Some(statement(what, events)),
+            _ => None,
+        });
+        let cases: Vec<String> = cases.collect();
+        if !cases.is_empty() {
+            let _ = writeln!(out, "\n{}", paint.bold(&format!("{} is violated", display_name(&check.checker))));
+        }
+        for case in cases.iter().take(CASES_SHOWN) {
+            let _ = writeln!(out, "  {case}");
+        }
+        if cases.len() > CASES_SHOWN {
+            let _ = writeln!(out, "  … and {}, see the report", plural((cases.len() - CASES_SHOWN) as u64, "more case"));
         }
     }
 }

@@ -165,6 +165,7 @@
       this.bands(view);
       this.clip(GUTTER, 0, width - GUTTER, height, () => this.shades(view));
       this.axis(view);
+      if (view.violation) this.line(view, view.violation.end, colours.bad, 2, [6, 3]);
       this.clip(0, this.layout.header, width, height - this.layout.header, () => this.lanes(view));
       this.headers(view);
       this.clip(GUTTER, 0, width - GUTTER, height, () => this.marks(view));
@@ -583,29 +584,27 @@
       }
     }
 
-    // Draws vertical lines at the violation, and at both ends of the hovered or selected operation.
+    // Draws the violation's flag, and vertical lines at both ends of the hovered or selected operation.
     marks(view) {
-      const { context, colours, data } = this;
-      const line = (time, colour, dash) => {
-        if (time < view.from || time > view.to) return;
-        const x = Math.round(this.x(view, time)) + 0.5;
-        context.strokeStyle = colour;
-        context.setLineDash(dash);
-        context.lineWidth = dash.length === 2 && dash[0] > 4 ? 2 : 1;
-        context.beginPath();
-        context.moveTo(x, AXIS - 4);
-        context.lineTo(x, this.height);
-        context.stroke();
-        context.setLineDash([]);
-        context.lineWidth = 1;
-      };
-      if (view.violation) line(view.violation.end, colours.bad, [6, 3]);
-      this.flag(view);
       const i = view.hovered >= 0 ? view.hovered : view.selected;
-      if (i >= 0) {
-        line(data.start[i], colours.select, [2, 2]);
-        if (data.end[i] < Infinity) line(data.end[i], colours.select, [2, 2]);
-      }
+      this.flag(view);
+      if (i < 0) return;
+      for (const time of [this.data.start[i], this.data.end[i]]) this.line(view, time, this.colours.select, 1, [2, 2]);
+    }
+
+    line(view, time, colour, thickness, dash) {
+      const { context } = this;
+      if (time < view.from || time > view.to) return;
+      const x = Math.round(this.x(view, time)) + 0.5;
+      context.strokeStyle = colour;
+      context.lineWidth = thickness;
+      context.setLineDash(dash);
+      context.beginPath();
+      context.moveTo(x, AXIS - 4);
+      context.lineTo(x, this.height);
+      context.stroke();
+      context.setLineDash([]);
+      context.lineWidth = 1;
     }
 
     // Returns the extent of the violation's flag on the axis, where tick labels are omitted. It is empty if the flag is not visible.

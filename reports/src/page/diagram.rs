@@ -21,6 +21,8 @@ const FAULTS_LIMIT: usize = 5;
 const STATES_LIMIT: usize = 10;
 /// Maximum length of a label, in characters.
 const LABEL_LIMIT: usize = 70;
+/// Longer states are not listed below the diagram.
+const STATE_LIMIT: usize = 40;
 
 /// A position on the warped axis: (time, the history's own order of events, tie-breaker).
 type Point = (u64, u64, u64);
@@ -106,8 +108,10 @@ pub(super) fn html(facts: &Facts<'_>, proof: &Proof, found: Option<&NonLineariza
         }
         @if !dots.is_empty() {
             p.points { "Linearization points: "
-                @for (number, dot) in (1..).zip(&dots) { span.dot { (number) } " " code { (dot.state) } " " }
-                @if let Some(found) = found { span.dot.culprit { "✗" } " none for #" (found.operation) }
+                @if dots.iter().all(|dot| dot.state.len() <= STATE_LIMIT) {
+                    @for (number, dot) in (1..).zip(&dots) { span { span.dot { (number) } " " code { (dot.state) } } " " }
+                } @else { span { span.dot { "1" } " and later; hover over one for the resulting state" } " " }
+                @if let Some(found) = found { span { span.dot.culprit { "✗" } " none for #" (found.operation) } }
             }
         }
     }
@@ -137,7 +141,7 @@ fn dots(facts: &Facts<'_>, proof: &Proof, found: &NonLinearizable) -> Vec<Dot> {
         let is_shown = proof.operations.iter().any(|shown| shown.position == position);
         if is_shown && latest < completion(operation) && dots.len() < proof.operations.len() {
             let at = (latest.0, latest.1, dots.len() as u64 + 2);
-            dots.push(Dot { at, position, state: shortened(&step.state, LABEL_LIMIT) });
+            dots.push(Dot { at, position, state: shortened(&step.state, 300) });
         }
     }
     dots

@@ -15,13 +15,13 @@ use crate::cycle;
 use crate::describe::{LINEARIZABLE, count, display_name, plural, shortened};
 use crate::facts::{Facts, REASON_LIMIT};
 use crate::logs::Logs;
-use crate::proof::{Part, Statement};
+use crate::proof::{Part, Statement, leading_name};
 use crate::summary;
 use crate::violations::{Violation, find};
 
 /// Maximum number of violations that are explained. The rest are only named.
 const EXPLAINED: usize = 50;
-/// Number of invariant violations and anomalies that get a diagram, and that are listed without expanding.
+/// Number of invariant violations and anomalies that get their circumstances, and that are listed without expanding.
 const DETAILED: usize = 30;
 const STATEMENTS_SHOWN: usize = 4;
 const NOT_TO_SCALE: &str = "Time runs to the right and is not to scale.";
@@ -262,21 +262,14 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
                     format!("{}: {}", summary::anomaly_title(anomaly), Vec::from_iter(named).join(", "));
                 (title, anomaly_body(facts, anomaly))
             }
-            _ => (
-                format!("{}: {}", display_name(&statement.check.checker), shortened(statement.what, 600)),
-                html! { @if !statement.events.is_empty() {
-                    p.soft { "Events: " @for index in statement.events.iter().take(100) { (event_link(facts, *index)) " " } }
-                } },
-            ),
+            _ => broken_invariant(facts, statement),
         };
         let body = html! {
             div.evidence {
                 div { (evidence) }
-                @if is_detailed {
-                    figure {
-                        (diagram::html(facts, &statement.proof, None))
-                        @if !statement.proof.operations.is_empty() { figcaption { (NOT_TO_SCALE) } }
-                    }
+                figure {
+                    (diagram::html(facts, &statement.proof, None))
+                    @if !statement.proof.operations.is_empty() { figcaption { (NOT_TO_SCALE) } }
                 }
             }
             @if is_detailed { (context::html(facts, logs, &statement.proof, &statement.events)) }
@@ -291,6 +284,21 @@ fn statements(facts: &Facts<'_>, logs: &Logs<'_>) -> Markup {
             details { summary { (plural(hidden.len() as u64, "more case")) } @for article in hidden { (article) } }
         }
     }
+}
+
+/// Returns the title of a violated invariant, and links to its events unless the diagram has them all.
+fn broken_invariant(facts: &Facts<'_>, statement: &Statement<'_>) -> (String, Markup) {
+    let (what, events) = (shortened(statement.what, 600), &statement.events);
+    let title = match leading_name(statement.what) {
+        Some(_) => what,
+        None => format!("{}: {what}", display_name(&statement.check.checker)),
+    };
+    let links = html! {
+        @if events.len() > statement.proof.operations.len() {
+            p.soft { (plural(events.len() as u64, "event")) ": " @for index in events.iter().take(200) { (event_link(facts, *index)) " " } }
+        }
+    };
+    (title, links)
 }
 
 /// Renders a transactional anomaly as a cycle, or else as text.

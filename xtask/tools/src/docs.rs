@@ -9,11 +9,11 @@ use labrys_campaign::files::write_file;
 use labrys_simulator::scenario::{SCENARIOS, Scenario};
 
 /// The runs in the screenshots.
-const STALE_READ: &str =
-    "--swarm false --checks black-box --defect local-leader-read --nemesis partition --seed 1";
-const WRITE_SKEW: &str =
-    "--swarm false --workload list-append --defect txn-commit-skips-read-check --time-limit 5s --seed 1";
-const SERIES: &str = "--name nightly --defect follower-read --time-limit 5s --test-count 12 --keep-going";
+const STALE_READ: &str = "--swarm false --checks black-box --nodes 3 --rate 200 --time-limit 6s --unique-values true --seed 1 \
+    --defect local-leader-read --option check-quorum=false --nemesis partition:leader=1s";
+const WRITE_SKEW: &str = "--swarm false --workload list-append --defect txn-commit-skips-read-check --time-limit 5s --seed 1";
+const SERIES: &str = "--swarm false --name nightly --checks black-box --rate 100 --time-limit 6s --test-count 12 --keep-going \
+    --defect local-leader-read --nemesis partition=1s,pause=1s";
 
 #[derive(clap::Subcommand)]
 pub enum Target {
@@ -63,7 +63,7 @@ fn screenshots() -> anyhow::Result<()> {
     take(
         STALE_READ,
         report,
-        &[("violation.png", "header", ".violation"), ("timeline.png", "#timeline", "#log-viewer")],
+        &[("violation.png", "header", ".violation .columns"), ("timeline.png", "#timeline", "#log-viewer")],
     )?;
     take(WRITE_SKEW, report, &[("cycle.png", ".violation", ".evidence")])?;
     take(SERIES, "index.html", &[("index.png", "header", ".runs tr:nth-child(8)")])
