@@ -136,7 +136,9 @@ pub(crate) fn abridge(
         let index = operation.operation;
         std::cmp::Reverse((index == culprit, named.contains(&index), operation.completed_at, index))
     });
-    let is_named = |operation: &&&MinimalOperation| operation.operation != culprit && named.contains(&operation.operation);
+    let is_named = |operation: &&&MinimalOperation| {
+        operation.operation != culprit && named.contains(&operation.operation)
+    };
     let others = ranked.iter().filter(is_named).count();
     let (kept, rest) = ranked.split_at_mut(if others == 0 { ABRIDGED } else { ABRIDGED.min(others + 1) });
     let began = kept[0].invoked_at;
@@ -276,9 +278,6 @@ mod tests {
         let kept: Vec<u64> = kept.operations.iter().map(|operation| operation.operation).collect();
         assert_eq!(kept, [6, 100]);
         assert_eq!(abridge(&minimal, 100, "#100").0.operations[0].operation, 90);
-        assert_eq!(
-            omitted.unwrap(),
-            "Not shown: 48 × add completed before #100 began, 1 × add still open."
-        );
+        assert_eq!(omitted.unwrap(), "Not shown: 48 × add completed before #100 began, 1 × add still open.");
     }
 }

@@ -453,13 +453,18 @@ fn broken(out: &mut String, facts: &Facts<'_>, paint: Paint) {
         });
         let cases: Vec<String> = cases.collect();
         if !cases.is_empty() {
-            let _ = writeln!(out, "\n{}", paint.bold(&format!("{} is violated", display_name(&check.checker))));
+            let _ =
+                writeln!(out, "\n{}", paint.bold(&format!("{} is violated", display_name(&check.checker))));
         }
         for case in cases.iter().take(CASES_SHOWN) {
             let _ = writeln!(out, "  {case}");
         }
         if cases.len() > CASES_SHOWN {
-            let _ = writeln!(out, "  … and {}, see the report", plural((cases.len() - CASES_SHOWN) as u64, "more case"));
+            let _ = writeln!(
+                out,
+                "  … and {}, see the report",
+                plural((cases.len() - CASES_SHOWN) as u64, "more case")
+            );
         }
     }
 }

@@ -11,7 +11,8 @@ use labrys_simulator::scenario::{SCENARIOS, Scenario};
 /// The runs in the screenshots.
 const STALE_READ: &str = "--swarm false --checks black-box --nodes 3 --rate 200 --time-limit 6s --unique-values true --seed 1 \
     --defect local-leader-read --option check-quorum=false --nemesis partition:leader=1s";
-const WRITE_SKEW: &str = "--swarm false --workload list-append --defect txn-commit-skips-read-check --time-limit 5s --seed 1";
+const WRITE_SKEW: &str =
+    "--swarm false --workload list-append --defect txn-commit-skips-read-check --time-limit 5s --seed 1";
 const SERIES: &str = "--swarm false --name nightly --checks black-box --rate 100 --time-limit 6s --test-count 12 --keep-going \
     --defect local-leader-read --nemesis partition=1s,pause=1s";
 
