@@ -13,8 +13,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use rustc_hash::FxHashSet;
 
 use super::erased::{Call, Erased, State};
-use super::minimal;
 use super::surviving::{self, Cut};
+use super::{anomaly, minimal};
 use crate::budget::{Exhausted, Meter, Pace};
 use crate::failure::{Failure, Order, guarded};
 use crate::interval::{Completed, Interval};
@@ -27,7 +27,7 @@ pub const STEPS_LIMIT: usize = 1_000;
 /// Maximum number of candidates in the evidence.
 pub const CANDIDATES_LIMIT: usize = 200;
 
-/// Returns the evidence for a failure and a one-sentence summary. Pieces that fail are omitted and listed in
+/// Returns the evidence for a failure and a one-sentence summary, `ANOMALY: …`. Pieces that fail are omitted and listed in
 /// `cut_short`.
 pub(crate) fn explain(
     model: Erased<'_>,
@@ -53,7 +53,12 @@ pub(crate) fn explain(
     let wanted = catch_unwind(AssertUnwindSafe(|| model.describe_call(call)));
     let wanted = wanted.unwrap_or_else(|_| "its result".to_owned());
     evidence.headline = format!("#{} ({wanted}) cannot be linearized", ending.operation);
-    let mut reason = format!("#{} ({wanted}) cannot be linearized", ending.operation);
+    let name = catch_unwind(AssertUnwindSafe(|| anomaly::name(&model, intervals, blocked))).ok().flatten();
+    let function =
+        wanted.split(|c: char| !c.is_ascii_alphabetic() && c != '-').next().filter(|word| !word.is_empty());
+    let name =
+        name.map_or_else(|| format!("Non-linearizable {}", function.unwrap_or("operation")), str::to_owned);
+    let mut reason = format!("{name}: {}", evidence.headline);
     if let Some(order) = &order {
         let explainer = Explainer { model, intervals, ending, wanted: &wanted };
         let part = ExplanationPart::LongestLinearization;

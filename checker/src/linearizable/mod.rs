@@ -19,9 +19,10 @@
 //! - `erased` erases the model's types, so that all of this is compiled once.
 //! - `in_sequence` keeps a client's operations in program order when their timestamps tie.
 //! - `linearization` replays every order found before the verdict is `valid`.
-//! - `explain`, `surviving`, `minimal` and `reason` build the evidence for an invalid partition.
+//! - `explain`, `surviving`, `minimal`, `anomaly` and `reason` build the evidence for an invalid partition.
 //! - [`online`] and `resumable` check a history while it grows.
 
+mod anomaly;
 mod breadth;
 mod compiled;
 mod crashed;

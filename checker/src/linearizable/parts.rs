@@ -218,12 +218,9 @@ fn summarize(partitions: &[PartitionVerdict], not_checked: usize) -> String {
     format!("{key}{}{end}{others}{rest}", first.reason)
 }
 
-/// Prefixes a generic reason with the partition that it is about.
+/// Adds the key to a reason of the form `ANOMALY: …`.
 fn with_subject(key: Option<&Value>, reason: &str) -> String {
-    match key {
-        Some(key) => format!("Key {key} is not linearizable: {reason}"),
-        None => format!("The history is not linearizable: {reason}"),
-    }
+    key.map_or_else(|| reason.to_owned(), |key| reason.replacen(": ", &format!(" on key {key}: "), 1))
 }
 
 /// Maximum number of partitions that get a detailed reason.

@@ -267,9 +267,14 @@ pub(super) fn of_members(operations: &[Operation], proof: &NonLinearizable) -> O
         let (value, more) = (first.value(), lost.len() - 1);
         let others = if more == 0 { String::new() } else { format!(" {more} more elements are missing.") };
         let adder = named(first);
+        let finds_it_later = |later: &Operation| {
+            let Completion::Ok { value: members, .. } = later.completion() else { return false };
+            let is_later = later.f() == "read" && later.completed_at() > read.completed_at();
+            is_later && elements(members).is_some_and(|members| members.contains(value))
+        };
         return Some(Reason {
-            anomaly: "Missing element",
-            headline: format!("{name} did not find {value}"),
+            anomaly: if operations.iter().any(finds_it_later) { STALE_READ } else { "Lost write" },
+            headline: format!("{name} did not find {value}, which #{} had added", first.invoke_index()),
             text: format!(
                 "{reader} did not find {value}, which {adder} had added before {name} began.{others}"
             ),

@@ -78,12 +78,19 @@ impl Findings {
         self.statistics.insert(name.to_owned(), all);
     }
 
-    pub fn verdict(self, name: &str) -> CheckVerdict {
+    pub fn verdict(mut self, name: &str) -> CheckVerdict {
         let counts: Vec<String> =
             self.kinds.iter().map(|kind| format!("{} {}", kind.count, kind.name)).collect();
+        for kind in &mut self.kinds {
+            for example in &mut kind.examples {
+                if let Evidence::Broken { what, .. } = example {
+                    *what = format!("{}: {what}", anomaly(name, kind.name));
+                }
+            }
+        }
         let first = self.kinds.iter().flat_map(|kind| &kind.examples).next().and_then(Evidence::statement);
         let (validity, reason) = match first {
-            Some((what, _)) => (Validity::Invalid, format!("{}: {what}", counts.join(", "))),
+            Some((what, _)) => (Validity::Invalid, format!("{what}. In all: {}", counts.join(", "))),
             None if self.observations == 0 => (
                 Validity::Unknown,
                 "nothing was checked: no operation returned a result that could reveal a violation"
@@ -99,5 +106,34 @@ impl Findings {
         }
         let evidence = self.kinds.into_iter().flat_map(|kind| kind.examples).collect();
         CheckVerdict { evidence, statistics, ..CheckVerdict::new(name, validity, reason, Vec::new()) }
+    }
+}
+
+/// Returns the name of the anomaly for one of a checker's kinds of violations.
+fn anomaly<'k>(checker: &str, kind: &'k str) -> &'k str {
+    match (checker, kind) {
+        ("kafka", "lost") => "Lost record",
+        ("kafka", "duplicated") => "Duplicate record",
+        ("kafka", "unexpected") => "Unexpected record",
+        ("total-queue", "lost") => "Lost message",
+        ("monotonic-ids" | "unique-ids", "duplicated") => "Duplicate identifier",
+        ("monotonic-ids", "reordered") => "Non-monotonic identifier",
+        (_, "lost") => "Lost write",
+        (_, "duplicated") => "Duplicate element",
+        (_, "unexpected") => "Unexpected element",
+        (_, "skipped") => "Skipped record",
+        (_, "reordered") => "Reordered records",
+        (_, "reordered-send") => "Reordered sends",
+        (_, "inconsistent-offset") => "Inconsistent offset",
+        (_, "aborted-read") => "Aborted read",
+        (_, "precommitted-read") => "Precommitted read",
+        (_, "G1c") => "Circular information flow",
+        (_, "wrong-total") => "Wrong total",
+        (_, "nil-balance") => "Missing balance",
+        (_, "negative") => "Negative balance",
+        (_, "missing") => "Causal reverse",
+        (_, "long-fork") => "Long fork",
+        (_, "write-skew") => "Write skew",
+        _ => kind,
     }
 }

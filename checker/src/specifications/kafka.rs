@@ -160,7 +160,7 @@ impl<'h> Logs<'h> {
     }
 
     fn describe(&self, record: &Record<'_>) -> String {
-        format!("{} of log {}", record.value, self.names[record.log])
+        format!("value {} of log {}", record.value, self.names[record.log])
     }
 
     /// Ranks the records of each log by offset. Reports `inconsistent-offset` and `duplicated`.
@@ -339,8 +339,12 @@ impl<'h> Logs<'h> {
                     }
                     (Some(_), _) => "reordered",
                 };
-                let (first, second) = (self.describe(previous), self.describe(record));
-
+                let at = |access: &Access, record: &Record<'_>| match access.offset {
+                    Some(offset) => format!("offset {offset} (value {})", record.value),
+                    None => format!("value {}", record.value),
+                };
+                let first = at(&before, previous);
+                let second = format!("{} of log {}", at(access, record), self.names[record.log]);
                 let message = match access.poll {
                     Some(_) => format!("process {process} polled {first} and then {second}"),
                     None => format!(
@@ -373,8 +377,9 @@ pub(super) fn check(
     }
     findings.observe(logs.polls);
     logs.rank_records(operations, findings);
+    // A skipped record is often lost too. The skip comes first, because it shows where that happened.
+    logs.check_process_order(operations, findings);
     logs.check_delivery(operations, initial, findings);
     logs.check_transactions(operations, findings);
-    logs.check_process_order(operations, findings);
     Ok(())
 }

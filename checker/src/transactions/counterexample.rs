@@ -13,12 +13,16 @@ use rustc_hash::FxHashMap;
 use super::history::Action;
 use super::{DataModel, Isolation};
 use crate::budget::Meter;
-use crate::checker::{Checker, Context};
+use crate::checker::Context;
 use crate::delta::minimise;
 use crate::verdict::{CheckVerdict, Evidence, Validity};
 
 /// A larger counterexample is not reported.
 const OPERATIONS_LIMIT: usize = 200;
+/// Work limit for naming the transactions of a failed search: a constant, and a multiple of the number of events.
+const WORK_LIMIT: (usize, usize) = (50_000, 20);
+/// Maximum number of those transactions in the reason.
+const NAMED: usize = 12;
 
 /// A subset of a history that violates an isolation level by itself.
 #[derive(Clone, Debug)]
@@ -39,13 +43,49 @@ impl Isolation {
         verdict: &CheckVerdict,
         context: &Context<'_>,
     ) -> Option<Counterexample> {
+        self.reduce(history, verdict, context, usize::MAX)
+    }
+
+    /// A failed search for a commit order blames no transaction. This adds a small set that has no commit order either.
+    pub(super) fn name_transactions(
+        &self,
+        history: &History,
+        verdict: &mut CheckVerdict,
+        context: &Context<'_>,
+    ) {
+        if !matches!(self.violation(verdict), Some(Evidence::Broken { events, .. }) if events.is_empty()) {
+            return;
+        }
+        let work = WORK_LIMIT.0 + WORK_LIMIT.1 * history.events().len();
+        let Some(found) = self.reduce(history, verdict, context, work) else { return };
+        let events: Vec<u64> = found.history.operations().iter().map(Operation::invoke_index).collect();
+        let what = format!(
+            "No valid commit order: no commit order that {} allows explains the reads of these {} transactions",
+            self.level,
+            events.len()
+        );
+        let named: Vec<String> = events.iter().take(NAMED).map(|index| format!("#{index}")).collect();
+        verdict.reason =
+            format!("{what}: {}{}.", named.join(", "), if events.len() > NAMED { ", …" } else { "" });
+        verdict.evidence[0] = Evidence::Broken { what, events };
+    }
+
+    /// Stops reducing once the candidates have had `work` transactions in total.
+    fn reduce(
+        &self,
+        history: &History,
+        verdict: &CheckVerdict,
+        context: &Context<'_>,
+        mut work: usize,
+    ) -> Option<Counterexample> {
         let violation = self.violation(verdict)?;
         let (_, events) = violation.statement()?;
         let whole = Whole::of(self.data, history);
         let meter = Meter::new(context.budget);
         let mut is_violated = |kept: &[u32]| -> Option<bool> {
             meter.check_time().ok()?;
-            let verdict = self.check(&whole.part(kept), context).ok()?;
+            work = work.checked_sub(kept.len())?;
+            let verdict = self.decide(&whole.part(kept), context).ok()?;
             Some(self.violation(&verdict).map(name) == Some(name(violation)))
         };
         let positions = 0..whole.operations.len() as u32;
@@ -63,7 +103,7 @@ impl Isolation {
             return None;
         }
         let history = whole.part(&kept);
-        let verdict = self.check(&history, context).ok()?;
+        let verdict = self.decide(&history, context).ok()?;
         let evidence = self.violation(&verdict).filter(|found| name(found) == name(violation))?.clone();
         Some(Counterexample { history, evidence })
     }

@@ -291,8 +291,16 @@ impl Checker for Isolation {
         Self::NAME
     }
 
-    /// Checks each independent key as a separate database.
     fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        let mut verdict = self.decide(history, context)?;
+        self.name_transactions(history, &mut verdict, context);
+        Ok(verdict)
+    }
+}
+
+impl Isolation {
+    /// Checks each independent key as a separate database.
+    fn decide(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
         let meter = Meter::new(context.budget);
         let mut findings = Findings::default();
         for (key, operations) in history.by_key() {

@@ -1,6 +1,7 @@
 //! The checker's integration tests, one binary.
 
 mod agreement;
+mod anomalies;
 mod budgets;
 mod conditional;
 mod examples;

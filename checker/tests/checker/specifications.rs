@@ -71,7 +71,11 @@ fn assert_found(name: &str, text: &str, violations: &str) {
         assert_eq!(verdict.validity, Validity::Valid, "{verdict:#?}");
     } else {
         assert_eq!(verdict.validity, Validity::Invalid, "{verdict:#?}");
-        assert_eq!(verdict.reason.split_once(": ").map(|(found, _)| found), Some(violations), "{verdict:#?}");
+        assert_eq!(
+            verdict.reason.rsplit_once(". In all: ").map(|(_, found)| found),
+            Some(violations),
+            "{verdict:#?}"
+        );
     }
 }
 
@@ -246,7 +250,7 @@ fn transactions_do_not_poll_uncommitted_records() {
     // Make them concurrent.
     ops[1].invoked = ops[0].invoked;
     let verdict = check_operations("kafka", None, &ops);
-    assert!(verdict.reason.starts_with("1 G1c: "), "{verdict:#?}");
+    assert!(verdict.reason.ends_with("In all: 1 G1c"), "{verdict:#?}");
 }
 
 #[test]

@@ -145,6 +145,16 @@ fn an_assumption_counts_for_levels_that_no_anomaly_decides() {
 }
 
 #[test]
+fn a_failed_search_names_a_few_transactions_without_a_commit_order() {
+    let history = mini::history(REGISTERS, "2: wz1; 0: wx3; 2: rz1 wz2; 1: rx3 wx4 wy1; 0: ry wx5; 3: rz2");
+    let (level, assumption) = (level("snapshot-isolation"), Assumption::SequentialKeys);
+    let verdict = check_operations(&history, Isolation { level, assumption, ..Isolation::of(REGISTERS) });
+    let Some(Evidence::Broken { events, .. }) = verdict.evidence.first() else { panic!("{verdict:#?}") };
+    assert_eq!(*events, [1, 3, 4].map(|position| history.operations()[position].invoke_index()));
+    assert!(verdict.reason.starts_with("No valid commit order: "), "{verdict:#?}");
+}
+
+#[test]
 fn a_violation_that_no_anomaly_shows_is_explained() {
     let reasons = |data, text, asked| {
         let verdict = check_level(data, &mini::history(data, text), level(asked));

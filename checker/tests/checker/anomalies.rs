@@ -1,0 +1,39 @@
+//! The reason of an invalid verdict starts with the name of the anomaly.
+
+use labrys_checker::CheckConfig;
+use labrys_history::{Event, EventKind, History, Process, Value};
+
+/// Checks sequential operations, given as `FUNCTION ARGUMENT RESULT` in JSON and separated by `;`.
+fn reason(model: &str, operations: &str) -> String {
+    let mut events = Vec::new();
+    for operation in operations.split("; ") {
+        let [f, argument, result] = operation.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("{operation}")
+        };
+        for (kind, value) in [(EventKind::Invoke, argument), (EventKind::Ok, result)] {
+            let (index, value) = (events.len() as u64, serde_json::from_str::<Value>(value).unwrap());
+            events.push(Event::new(index, index, Process::Client(0), kind, f, value));
+        }
+    }
+    let config = CheckConfig::linearizable(model, None).unwrap();
+    labrys_checker::check(&History::from_validated(events), &config).unwrap().checks.remove(0).reason
+}
+
+#[test]
+fn linearizability_violations_are_named() {
+    for (model, operations, name) in [
+        ("queue", "enqueue 1 1; dequeue null 1; dequeue null 1", "Duplicate delivery"),
+        ("queue", "enqueue 1 1; enqueue 2 2; dequeue null 2", "Out-of-order delivery"),
+        ("queue", "enqueue 1 1; dequeue null 7", "Unexpected element"),
+        ("counter", "add 1 1; add 2 2; read null 2", "Missing increment"),
+        ("counter", "add 1 1; read null 2", "Extra increment"),
+        ("counter", "add 1 1; add -1 -1; read null 1", "Non-linearizable read"),
+        ("set", "add 1 1; read null []; read null []", "Lost write"),
+        ("set", "add 1 1; read null []; read null [1]", "Stale read"),
+        ("mutex", "acquire null null; acquire null null", "Mutual exclusion violation"),
+        ("cas-register", "write 1 1; cas [2,3] [2,3]", "Impossible compare-and-set"),
+    ] {
+        let reason = reason(model, operations);
+        assert!(reason.starts_with(&format!("{name}: ")), "{operations}: {reason}");
+    }
+}
