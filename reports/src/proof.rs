@@ -245,18 +245,22 @@ pub(crate) fn leading_name(message: &str) -> Option<String> {
     (is_name && !name.contains(" is not ") && !name.starts_with("The ")).then(|| name.to_owned())
 }
 
-/// Adds the common name to one of Adya's phenomena: `G1a (aborted read)`.
+/// Formats the name of a transactional anomaly as a headline: `G1a (aborted read)`, `Lost update`.
 fn with_common_name(name: &str) -> String {
-    let common = match name {
+    let common = match name.trim_end_matches("-process").trim_end_matches("-realtime") {
         "G0" => "dirty write",
         "G1a" => "aborted read",
         "G1b" => "intermediate read",
         "G1c" => "circular information flow",
-        "G-single-item" => "read skew",
+        "G-single-item" if name == "G-single-item" => "read skew",
         "G2-item" => "write skew",
+        "internal" => return "Internal inconsistency".to_owned(),
+        _ if name.starts_with(|c: char| c.is_ascii_lowercase()) => {
+            return display_name(name[..1].to_uppercase() + &name[1..].replace('-', " "));
+        }
         _ => return display_name(name),
     };
-    format!("{name} ({common})")
+    format!("{} ({common})", display_name(name))
 }
 
 #[cfg(test)]

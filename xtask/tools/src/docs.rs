@@ -51,7 +51,7 @@ fn screenshots() -> anyhow::Result<()> {
     let images = Path::new("docs/images").canonicalize()?;
     // Reports show paths relative to the working directory.
     std::env::set_current_dir(temporary.path())?;
-    let mut browser = Browser::start(1200, 1000);
+    let mut browser = Browser::start(1300, 1000);
     let mut take = |options: &str, page: &str, pictures: &[(&str, &str, &str)]| {
         labrys(&["sim"].into_iter().chain(options.split(' ')).collect::<Vec<_>>())?;
         browser.open_file(&Path::new("labrys-runs").join(page), "");
