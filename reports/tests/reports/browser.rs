@@ -127,7 +127,7 @@ fn the_address_restores_the_view() {
     page.browser.type_into("#group", "n");
     page.browser.type_into("#interactive input[type=search]", "n1");
     page.wait_for_text(".search", "2 found");
-    page.browser.type_into("#interactive canvas", "e+");
+    page.browser.type_into("#interactive canvas", "+e");
     page.browser.wait_for(&format!(
         "$('.range').innerText != {} && location.hash.includes('op=')",
         json!(opening_view)
