@@ -24,7 +24,7 @@ pub enum Target {
     Scenarios,
     /// Simulate a few runs, and take the screenshots of their reports in docs/images/. Needs Chromium
     Reports,
-    /// Run the scenarios that docs/textbook.md has pictures of, and copy their timelines into docs/images/textbook/
+    /// Run the scenarios that docs/textbook.md has pictures of, and copy those into docs/images/textbook/
     Textbook,
 }
 
@@ -76,9 +76,11 @@ fn draw_textbook() -> anyhow::Result<()> {
     for (name, _) in links.filter_map(|rest| rest.split_once(".svg)")) {
         let summary = labrys(&["scenario", "run", name])?;
         ensure!(summary.contains("INVALID"), "{name} did not fail:\n{summary}");
-        let timeline =
-            std::fs::read("labrys-runs/latest/report/timeline.svg").context("reading the timeline")?;
-        write_file(Path::new(&format!("docs/images/textbook/{name}.svg")), timeline)?;
+        // The total of a bank says more than its timeline.
+        let picture = std::fs::read("labrys-runs/latest/report/total.svg")
+            .or_else(|_| std::fs::read("labrys-runs/latest/report/timeline.svg"))
+            .context("reading the picture")?;
+        write_file(Path::new(&format!("docs/images/textbook/{name}.svg")), picture)?;
     }
     Ok(())
 }
