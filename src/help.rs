@@ -17,7 +17,7 @@ const COMMAND_GROUPS: &[(&str, &[&str])] = &[
 
 /// The options of `test`, `sim` and `shrink`, by heading. Each command has a subset.
 const HEADINGS: &[(&str, &str)] = &[
-    ("Test", "system nodes workload nemesis time-limit seed option defect bug control swarm"),
+    ("Test", "system nodes workload model nemesis time-limit seed option defect bug control swarm"),
     ("Clients", "concurrency rate key-count ops-per-key unique-values operation-timeout"),
     ("Faults", "faults nemesis-interval failover-time require-effect inbound-cut"),
     (
@@ -85,7 +85,7 @@ fn with_options(mut command: Command, common: &str, hidden: &str) -> Command {
 }
 
 fn with_default(arg: Arg, name: &str, default: Option<&toml::Value>) -> Arg {
-    let Some(default) = default.map(format_value) else { return arg };
+    let Some(default) = default.map(format_value).filter(|default| !default.is_empty()) else { return arg };
     let default = match swarm::DRAWN.contains(&name) {
         true => format!("randomized; {default} with --swarm false"),
         false => default,

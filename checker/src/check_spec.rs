@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckSpec {
-    /// The name of a model, of a transactional data model, or of a workload checker.
+    /// The name of a model, of a transactional data model, or of a workload checker; or the path of a program, which only
+    /// [`check_with`](crate::spec::check_with) accepts. A run without clients has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
     /// The state before the first operation: a value in EDN, or [`CheckSpec::UNKNOWN`].

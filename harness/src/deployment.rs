@@ -17,6 +17,7 @@ use crate::system::{
     AttachedCluster, Cluster, ClusterSettings, NodeClock, System, find_other_version, find_programs,
     not_found,
 };
+use crate::workload::Source;
 
 pub(crate) struct Deployment {
     pub testbed: Testbed,
@@ -30,6 +31,7 @@ impl Deployment {
     pub fn build(
         config: &TestConfig,
         system: &System,
+        workload: &Source,
         namespaces: Option<&TestNamespaces>,
         directory: &RunDirectory,
     ) -> Result<Deployment> {
@@ -48,7 +50,7 @@ impl Deployment {
             found => found?.swap_remove(0),
         };
         let testbed = build_testbed(config, namespaces, directory, &run_tag, system.upload(&program))?;
-        let set_up = set_up(config, system, &testbed, program, directory.clients_log());
+        let set_up = set_up(config, system, workload, &testbed, program, directory.clients_log());
         let (disks, cluster) = set_up.inspect_err(|_| {
             // Leave nothing behind on remote machines.
             testbed
@@ -105,6 +107,7 @@ fn running_cluster(config: &TestConfig) -> AttachedCluster {
 fn set_up(
     config: &TestConfig,
     system: &System,
+    workload: &Source,
     testbed: &Testbed,
     program: PathBuf,
     clients_log: PathBuf,
@@ -115,13 +118,12 @@ fn set_up(
     let disk_faults = has(&[Family::Disk, Family::PowerCut]) || config.disk == DiskKind::Ext4;
     // In an attached cluster, the agents only inject faults.
     let machines = testbed.machines.as_ref().filter(|_| config.testbed != ATTACHED);
+    let program = machines.and_then(|machines| machines.program.clone()).unwrap_or(program);
     let settings = ClusterSettings {
-        program: machines.and_then(|machines| machines.program.clone()).unwrap_or(program),
         other_version: config.has_upgrades()?.then(|| find_other_version(system)).transpose()?,
         options: config.option.clone(),
         consistency: config.consistency.clone(),
         defects: config.defect.clone(),
-        seed: config.seed.fork("store"),
         clock: has(&[Family::Clock]).then(|| node_clock(config.clock_by)).transpose()?,
         failpoints: schedule.faults.iter().any(|fault| fault.fault.is_failpoint()),
         disk_faults,
@@ -129,6 +131,7 @@ fn set_up(
         clients_log,
         has_uploaded_files: machines.is_some() && system.description.needs_description_directory(),
         running: (config.testbed == ATTACHED).then(|| running_cluster(config)),
+        ..ClusterSettings::new(program, config.seed.fork("store")).for_workload(workload, &system.description)
     };
     let start_disks = || {
         let labrys = machines.map(|machines| machines.labrys.to_string_lossy().into_owned());

@@ -5,6 +5,7 @@
 //! - [`config`]: the options of a test. [`memory`]: the memory limit of this process. [`progress`]: progress reports.
 //! - [`run_directory`]: the files of a run. [`interrupt`]: signals that stop a run early.
 //! - [`interpreter`]: executes the operations that generators produce, and records them.
+//! - [`workload`]: loads the workload, which may be a program.
 //! - [`system`]: describes, starts, observes and stops the system under test.
 //! - [`faults`]: plans faults and drives the nemesis.
 //! - [`swarm`]: randomizes unset options from the seed. [`doctor`]: checks this machine's prerequisites.
@@ -28,3 +29,4 @@ pub mod runner;
 pub mod swarm;
 pub mod system;
 pub mod verdict;
+pub mod workload;

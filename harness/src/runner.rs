@@ -9,12 +9,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
-use labrys_checker::Budget;
 use labrys_checker::invariants::ENDED_BY_ENVIRONMENT;
 use labrys_checker::observer::{RUN_ENDED, RUN_STARTED, STOPPED_EARLY, finding};
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
+use labrys_checker::{Budget, CheckError, Checker};
 use labrys_history::{MonotonicClock, ReadOptions, Recorder, Value, read_history};
 use labrys_nemesis::{FailpointCommands, Request, Schedule, View};
+use labrys_programs::{Model, ProgramError, Session};
 use labrys_testbed::FaultLink;
 use labrys_testbed::supervisor::TestNamespaces;
 use labrys_workloads::generator::{BoxGenerator, GeneratorExt, any};
@@ -40,11 +41,15 @@ use crate::run_directory::RunDirectory;
 use crate::system::{
     Cluster, Readiness, System, Unhealthy, observed, recovery, set_up_and_start, wait_until_recovered,
 };
-use crate::verdict::check_run;
+use crate::verdict::check_run_with;
+use crate::workload::{Generators, Source, after, ensure_healthy};
 
 /// Returns whether an error is due to invalid input rather than the environment.
 pub fn is_usage(error: &anyhow::Error) -> bool {
-    error.is::<WorkloadError>() || error.is::<ConfigError>()
+    error.is::<WorkloadError>()
+        || error.is::<ConfigError>()
+        || error.is::<ProgramError>()
+        || matches!(error.downcast_ref(), Some(CheckError::Program(_)))
 }
 
 /// The result of a run.
@@ -101,11 +106,15 @@ async fn run_unmasked(
 ) -> Result<RunOutcome> {
     tracing::info!("{}", Phase::SettingUp);
     progress.send_modify(|progress| progress.phase = Phase::SettingUp);
+    let workload = tokio::task::block_in_place(|| Source::load(&config.workload))?;
+    let Model { name, checkers } = tokio::task::block_in_place(|| Model::load(config.checked_by()))?;
+    // A workload's file may name a built-in model.
+    let config = &TestConfig { model: name, ..config.clone() };
     let mut deployment =
-        tokio::task::block_in_place(|| Deployment::build(config, system, namespaces, directory))?;
+        tokio::task::block_in_place(|| Deployment::build(config, system, &workload, namespaces, directory))?;
     let stop = Stop::new();
     let watcher = tokio::spawn(stop_on_interrupt(stop.clone()));
-    let result = run_on(&mut deployment, config, directory, progress, &stop).await;
+    let result = run_on(&mut deployment, config, &workload, checkers, directory, progress, &stop).await;
     watcher.abort();
     let was_valid = result.as_ref().is_ok_and(|outcome| outcome.verdict.validity == Validity::Valid);
     let problems =
@@ -127,6 +136,8 @@ async fn stop_on_interrupt(stop: Stop) {
 async fn run_on(
     deployment: &mut Deployment,
     config: &TestConfig,
+    workload: &Source,
+    own_checkers: Vec<Arc<dyn Checker>>,
     directory: &RunDirectory,
     progress: watch::Sender<Progress>,
     stop: &Stop,
@@ -147,7 +158,7 @@ async fn run_on(
         () = deployment.cluster.start_clients(config.threads(), config.recovery_timeout) => {}
         () = stop.requested() => {}
     }
-    let mut active = ActiveRun::start(config, directory, deployment, stop)?;
+    let mut active = ActiveRun::start(config, workload, directory, deployment, stop)?;
     if config.workload == register::NAME && !deployment.cluster.clients().offers(COMPARE_AND_SET) {
         let system = &config.system;
         warnings.push(format!(
@@ -198,8 +209,9 @@ async fn run_on(
     // Before the check, because a verdict quotes errors, and a secret that it truncates could not be found any more.
     tokio::task::block_in_place(|| directory.mask_secrets(&directory.history()))?;
     let (checked_config, checked_directory) = (config.clone(), directory.clone());
-    let checked =
-        tokio::task::spawn_blocking(move || check_recorded_run(&checked_config, &checked_directory));
+    let checked = tokio::task::spawn_blocking(move || {
+        check_recorded_run(&checked_config, &own_checkers, &checked_directory)
+    });
     let verdict = checked.await??;
     directory.write_verdict(&verdict)?;
     fail_on_environment_exit(&verdict)?;
@@ -217,6 +229,8 @@ struct ActiveRun {
     fail_fast: Option<Arc<FailFast>>,
     interpreter: Interpreter,
     generator: BoxGenerator,
+    /// The workload's process, if it is a file.
+    session: Option<Session>,
     skipped_faults: SkippedFaults,
     final_generator: Option<BoxGenerator>,
     /// The task that records observations, and the token that stops it.
@@ -228,14 +242,20 @@ struct ActiveRun {
 impl ActiveRun {
     fn start(
         config: &TestConfig,
+        workload: &Source,
         directory: &RunDirectory,
         deployment: &Deployment,
         stop: &Stop,
     ) -> Result<ActiveRun> {
         let compare_and_set = deployment.cluster.clients().offers(COMPARE_AND_SET);
-        let options = WorkloadOptions { compare_and_set, ..config.workload_options() };
-        let Workload { generator, final_generator } = labrys_workloads::build(&config.workload, &options)?;
-        let model = labrys_workloads::entry(&config.workload)?.model;
+        let options = WorkloadOptions {
+            compare_and_set,
+            nodes: deployment.cluster.client_nodes().len(),
+            ..config.workload_options()
+        };
+        let Generators { setup, workload: Workload { generator, final_generator }, session } =
+            workload.start(&options, stop)?;
+        let model = config.checked_by();
         let schedule = planned(config)?;
         let version = (!config.has_machines()).then(|| deployment.cluster.installed_version()).flatten();
         let clock = MonotonicClock::start();
@@ -293,7 +313,8 @@ impl ActiveRun {
             recorder,
             fail_fast,
             interpreter: Interpreter::new(&interpreter_config, components),
-            generator: any(vec![generator, steps.boxed()]).boxed(),
+            generator: after(setup, any(vec![generator, steps.boxed()]).boxed()),
+            session,
             skipped_faults,
             final_generator,
             observer: Some((observer, end)),
@@ -310,6 +331,7 @@ impl ActiveRun {
     async fn run_clients(&mut self, config: &TestConfig, stop: &Stop) -> Result<()> {
         tracing::info!(seed = config.seed.0, faults = self.schedule.faults.len(), "starting the clients");
         self.interpreter.run(&mut self.generator, stop).await?;
+        ensure_healthy(self.session.as_ref())?;
         self.faults.as_ref().and_then(FaultDriver::failure).map_or(Ok(()), Err)
     }
 
@@ -416,14 +438,24 @@ impl ActiveRun {
 
     async fn run_final_reads(&mut self, recovered: bool) -> Result<()> {
         if let Some(mut generator) = self.final_generator.take() {
-            self.record_observation("final-reads", Value::fields([("recovered", Value::Bool(recovered))]))?;
+            // After this event, every key needs a successful operation. A file chooses its own final operations.
+            if self.session.is_none() {
+                self.record_observation(
+                    "final-reads",
+                    Value::fields([("recovered", Value::Bool(recovered))]),
+                )?;
+            }
             if recovered {
                 self.interpreter.raise_operation_timeout(FINAL_READ_TIMEOUT);
             }
             // Signals do not cancel the final reads, without which lost writes would go unnoticed.
             self.interpreter.run(&mut generator, &Stop::new()).await?;
         }
-        Ok(())
+        if let Some(why) = self.session.as_ref().and_then(Session::incomplete_final_phase) {
+            let reason = format!("the workload's final phase is incomplete: {why}");
+            self.recorder.record(finding("final-operations", Validity::Unknown, &reason))?;
+        }
+        ensure_healthy(self.session.as_ref())
     }
 
     /// Records the last observations of the live nodes, and stops the observer and the nemesis.
@@ -570,14 +602,18 @@ async fn report_progress(
 }
 
 /// Checks the history on disk. This also works for a run that was killed before its own check.
-pub fn check_recorded_run(config: &TestConfig, directory: &RunDirectory) -> Result<Verdict> {
+pub fn check_recorded_run(
+    config: &TestConfig,
+    own_checkers: &[Arc<dyn Checker>],
+    directory: &RunDirectory,
+) -> Result<Verdict> {
     let history = read_history(directory.history(), &ReadOptions::default())?.history;
     let started = Instant::now();
     let clock = || started.elapsed();
     let budget = Budget::unlimited()
         .with_time_limit(&clock, config.check_time_limit)
         .with_memory_limit_bytes(memory_budget_bytes());
-    check_run(config, &history, budget)
+    check_run_with(config, own_checkers, &history, budget)
 }
 
 #[cfg(test)]

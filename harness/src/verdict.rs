@@ -1,5 +1,6 @@
 //! The specification of a run's check, and its verdict, for real nodes and for the simulator.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use labrys_checker::spec::{self, Availability, RunSpec};
@@ -7,15 +8,25 @@ use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::sessions::{Guarantee, Sessions};
 use labrys_checker::verdict::Verdict;
-use labrys_checker::{Budget, CheckSpec, Context};
+use labrys_checker::{Budget, CheckSpec, Checker, Context};
 use labrys_history::History;
 
-use crate::config::{Checks, TestConfig};
+use crate::config::{Checks, NO_WORKLOAD, TestConfig};
 use crate::faults::coverage;
 
 /// Checks the history of a run against [`spec_of`] its configuration.
 pub fn check_run(config: &TestConfig, history: &History, budget: Budget<'_>) -> anyhow::Result<Verdict> {
-    Ok(spec::check(history, &spec_of(config)?, &Context { budget, ..Context::default() })?)
+    check_run_with(config, &[], history, budget)
+}
+
+/// Like [`check_run`], with the checkers of the program that the configuration names as its model.
+pub fn check_run_with(
+    config: &TestConfig,
+    own: &[Arc<dyn Checker>],
+    history: &History,
+    budget: Budget<'_>,
+) -> anyhow::Result<Verdict> {
+    Ok(spec::check_with(history, &spec_of(config)?, own, &Context { budget, ..Context::default() })?)
 }
 
 /// Returns what a run must satisfy: the model of its workload, its limits on outages, and the faults that must take effect.
@@ -39,7 +50,7 @@ pub fn spec_of(config: &TestConfig) -> anyhow::Result<CheckSpec> {
             required_faults: coverage.required,
         }),
         time_limit_ms: Some(milliseconds(config.check_time_limit).unwrap_or(0)),
-        ..spec_of_model(labrys_workloads::entry(&config.workload)?.model, &config.consistency)
+        ..spec_of_model(config.checked_by(), &config.consistency)
     })
 }
 
@@ -48,6 +59,7 @@ pub fn spec_of(config: &TestConfig) -> anyhow::Result<CheckSpec> {
 #[must_use]
 pub fn spec_of_model(model: &str, consistency: &str) -> CheckSpec {
     let (model, level) = match model {
+        NO_WORKLOAD => return CheckSpec::default(),
         Sessions::NAME => ("register", Some(Guarantee::named(consistency).unwrap_or_default().name())),
         _ => (model, DataModel::named(model).map(|_| Level::named(consistency).unwrap_or_default().name())),
     };

@@ -127,7 +127,7 @@ fn record(history: &History, threads: u64) {
                     |event: &&Event| event.process.number().is_some_and(|p| p % threads == thread);
                 for event in history.events().iter().filter(of_thread) {
                     let Event { process, kind, f, key, value, .. } = event.clone();
-                    let draft = Draft { process, kind, f, key, value, error: None, node: None };
+                    let draft = Draft::new(process, kind, f, value).with_key(key);
                     recorder.record(draft).expect("there is room on the disk");
                 }
             });

@@ -252,12 +252,14 @@ pub struct Draft {
     pub error: Option<Value>,
     /// The node that the operation was sent to. Stored as the extra field `node`.
     pub node: Option<Text>,
+    /// Further fields, by name.
+    pub fields: Vec<(Text, Value)>,
 }
 
 impl Draft {
     /// Creates a draft without a key or an error.
     pub fn new(process: Process, kind: EventKind, f: impl Into<Text>, value: Value) -> Draft {
-        Draft { process, kind, f: f.into(), key: None, value, error: None, node: None }
+        Draft { process, kind, f: f.into(), key: None, value, error: None, node: None, fields: Vec::new() }
     }
 
     /// Creates the invocation of `f` by client `process`.
@@ -297,8 +299,9 @@ impl Draft {
     /// Converts the draft to an event with this index and time.
     #[must_use]
     pub fn at(self, index: u64, time_ns: u64) -> Event {
-        let Draft { process, kind, f, key, value, error, node } = self;
-        let extra = Vec::from_iter(node.map(|node| (arcstr::literal!("node"), Value::String(node))));
-        Event { index, time_ns, process, kind, f, key, value, details: Details::new(error, extra) }
+        let Draft { process, kind, f, key, value, error, node, mut fields } = self;
+        let node = node.filter(|_| fields.iter().all(|(name, _)| name != "node"));
+        fields.extend(node.map(|node| (arcstr::literal!("node"), Value::String(node))));
+        Event { index, time_ns, process, kind, f, key, value, details: Details::new(error, fields) }
     }
 }

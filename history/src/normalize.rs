@@ -150,7 +150,7 @@ pub(crate) fn rename_accessors(events: &mut [Event]) {
 }
 
 /// Names transactions `txn`, and gives a completion without a function that of its invocation.
-pub(crate) fn complete_functions(raw: &mut RawEvents) -> Result<(), Diagnostic> {
+pub(crate) fn complete_functions(raw: &mut RawEvents, options: &ReadOptions) -> Result<(), Diagnostic> {
     let txn = Text::from("txn");
     let mut open: FxHashMap<Process, (Text, Text)> = FxHashMap::default();
     for (event, offset) in
@@ -167,6 +167,7 @@ pub(crate) fn complete_functions(raw: &mut RawEvents) -> Result<(), Diagnostic> 
         let f = event.f.clone();
         let is_empty = event.value.as_sequence().is_some_and(<[Value]>::is_empty);
         if &*f != "txn"
+            && (f.is_empty() || !options.literal)
             && is_transaction(&event.value)
             && (f.is_empty() || standard(&f).is_none_or(|f| is_read(f) || f == "write" || f == "append"))
             || f.is_empty() && is_empty
@@ -191,7 +192,9 @@ pub(crate) fn apply_outcomes(events: &mut [Event], options: &ReadOptions) {
         // An exact code can refine a failure, or the `info` of a read, but does not overrule the file's own outcome.
         let refined = || {
             options.outcome(error).filter(|outcome| {
-                outcome.is_observation() && (event.kind == EventKind::Fail || is_read(&event.f))
+                outcome.is_observation()
+                    && !options.literal
+                    && (event.kind == EventKind::Fail || is_read(&event.f))
             })
         };
         let Some(outcome) = mapped.or_else(refined).filter(|outcome| *outcome != Outcome::Invoke) else {
@@ -251,7 +254,7 @@ fn match_completion(
     if is_ignored("result") {
         completion.value = invocation.value.clone();
     }
-    if &*f == "txn" {
+    if &*f == "txn" && !options.literal {
         return match_steps(invocation, completion);
     }
     if completion.value.is_nil() || completion.value == invocation.value || options.keep_fields {
@@ -259,6 +262,9 @@ fn match_completion(
     }
     match (&*f, &completion.value) {
         ("add" | "remove", Value::Bool(_)) => {}
+        ("put" | "write", Value::Bool(false) | Value::Int(0 | 1))
+        | ("delete", Value::Bool(_) | Value::Int(_))
+            if !options.model_fields.is_empty() => {}
         ("cas", Value::Bool(false)) => fail(completion, Outcome::PreconditionFailed),
         ("delete", Value::Bool(false)) => fail(completion, Outcome::NotFound),
         ("acquire" | "release", Value::Bool(false)) => {

@@ -37,6 +37,13 @@ pub struct ReadOptions {
     /// any other model would ignore them silently.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_fields: bool,
+    /// Applies no conventions of the built-in models, for a model of the user's own: functions and errors keep their names, fields such as
+    /// `amount` stay further fields, and a missing result is nil. Use it with `keep_fields`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub literal: bool,
+    /// The non-standard fields that the chosen built-in model reads. They are kept, as are the answers to conditional writes.
+    #[serde(skip)]
+    pub model_fields: &'static [&'static str],
     /// Approximate limit for the decompressed text and the events.
     #[serde(skip)]
     pub memory_limit_bytes: Option<usize>,
@@ -63,6 +70,11 @@ impl ReadOptions {
     /// Returns whether the non-standard field `name` is ignored.
     pub(crate) fn ignores(&self, name: &str) -> bool {
         self.ignore_fields.contains(name) || self.ignore_fields.contains("*")
+    }
+
+    /// Returns whether the non-standard field `name` needs no option: it is ignored, or the model reads it.
+    pub(crate) fn accepts(&self, name: &str) -> bool {
+        self.ignores(name) || self.model_fields.iter().any(|known| is_same_name(known, name))
     }
 
     /// Returns the outcome that a type, status or error stands for: the user's mapping, or else an exact code.

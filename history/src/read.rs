@@ -340,7 +340,7 @@ impl<'a> Reader<'a> {
         for (name, json) in wrapper.fields {
             if is_same_name(&name, "initial_value") && !self.options.ignore_fields.contains(&name) {
                 self.source.initial = parse_value(json);
-            } else if !self.options.ignores(&name) {
+            } else if !self.options.accepts(&name) {
                 self.propose(proposal::ignoring(&name), start);
             }
         }
@@ -435,7 +435,7 @@ impl<'a> Reader<'a> {
             self.raw.events.iter().zip(&self.raw.offsets).filter(|(event, _)| event.process.is_client())
         {
             for (name, value) in event.extra() {
-                if !value.is_nil() && !KNOWN_EXTRAS.contains(&&**name) && !self.options.ignores(name) {
+                if !value.is_nil() && !KNOWN_EXTRAS.contains(&&**name) && !self.options.accepts(name) {
                     self.proposals.entry(proposal::ignoring(name)).or_insert(*offset);
                 }
             }
@@ -523,18 +523,18 @@ impl<'a> Reader<'a> {
     }
 
     fn interpret_results(&mut self) -> Result<(), Diagnostic> {
-        if !self.is_verbatim || !self.options.outcomes.is_empty() {
+        if !(self.is_verbatim || self.options.literal) || !self.options.outcomes.is_empty() {
             normalize::apply_outcomes(&mut self.raw.events, self.options);
         }
         if self.is_verbatim {
             return Ok(());
         }
-        normalize::complete_functions(&mut self.raw)?;
+        normalize::complete_functions(&mut self.raw, self.options)?;
         if !self.options.keep_fields {
             normalize::rename_accessors(&mut self.raw.events);
         }
         normalize::match_completions(&mut self.raw, self.options)?;
-        if drain::expand_drains(&mut self.raw)? {
+        if !self.options.literal && drain::expand_drains(&mut self.raw)? {
             self.source.assumptions.push("a drain dequeued its values in any order".to_owned());
         }
         Ok(())

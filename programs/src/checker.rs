@@ -1,8 +1,10 @@
 //! The checkers that a [`Program`] provides.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use labrys_checker::spec::model_names;
 use labrys_checker::verdict::{CheckVerdict, Evidence, Validity};
 use labrys_checker::{Budget, CheckError, Checker, Context, Linearizable};
 use labrys_history::{EventKind, History, Operation};
@@ -14,15 +16,60 @@ use crate::wire::{self, ALL, BATCH, Classified};
 /// Maximum number of violations in the evidence. The statistics count all.
 const VIOLATIONS_SHOWN: usize = 20;
 
+/// The value of `--model`, with its program loaded if it is a path.
+#[derive(Clone)]
+pub struct Model {
+    /// The path of a program that checks, or else the name of a built-in model.
+    pub name: String,
+    /// The program's checkers, for [`labrys_checker::spec::check_with`]. Empty for a built-in model.
+    pub checkers: Vec<Arc<dyn Checker>>,
+}
+
+impl Model {
+    /// Runs the program if `name` is a path, so `name` must come from the user, never from a run directory.
+    ///
+    /// # Errors
+    /// Fails if the program does, or has nothing to check a history with.
+    pub fn load(name: &str) -> Result<Model, ProgramError> {
+        let built_in = |name: &str| Model { name: name.to_owned(), checkers: Vec::new() };
+        if !crate::is_path(name) {
+            return Ok(built_in(name));
+        }
+        let program = Program::load(name)?;
+        Ok(match program.built_in_model()? {
+            Some(name) => built_in(name),
+            None => Model { name: name.to_owned(), checkers: program.checkers()? },
+        })
+    }
+}
+
 impl Program {
+    /// Returns the name of the built-in model with which a workload wants its histories checked.
+    ///
+    /// # Errors
+    /// Fails if the program also has a model or a checker of its own, which would be ignored.
+    fn built_in_model(&self) -> Result<Option<&str>, ProgramError> {
+        let model = self.hello.model.as_deref();
+        let problem = match model {
+            Some(_) if self.provides(Capability::Step) || self.provides(Capability::Check) => {
+                "it defines `model` besides `step` or `check`. Remove one"
+            }
+            Some(name) if !model_names().any(|known| known == name) => {
+                "`model` must name a built-in model; `labrys check --help` lists them"
+            }
+            _ => return Ok(model),
+        };
+        Err(self.error(problem.to_owned().into(), |_| None))
+    }
+
     /// Returns the checker of linearizability if the program has a model, and then its checker of whole histories if it has one.
     ///
     /// # Errors
     /// Fails if it has neither.
-    pub fn checkers(&self) -> Result<Vec<Box<dyn Checker>>, ProgramError> {
+    pub fn checkers(&self) -> Result<Vec<Arc<dyn Checker>>, ProgramError> {
         let provided = [Capability::Step, Capability::Check].into_iter().filter(|&kind| self.provides(kind));
-        let checker = |kind| Box::new(ProgramChecker(self.clone(), kind)) as Box<dyn Checker>;
-        let checkers: Vec<Box<dyn Checker>> = provided.map(checker).collect();
+        let checker = |kind| Arc::new(ProgramChecker(self.clone(), kind)) as Arc<dyn Checker>;
+        let checkers: Vec<Arc<dyn Checker>> = provided.map(checker).collect();
         if checkers.is_empty() {
             let problem = "it defines neither `step` nor `check`. See docs/models.md".to_owned();
             return Err(self.error(problem.into(), |_| None));

@@ -13,11 +13,18 @@ mod checker;
 mod model;
 mod process;
 mod wire;
+mod workload;
 
+pub use checker::Model;
+pub use labrys_checker::spec::is_path;
 pub use process::{Program, ProgramError};
+pub use workload::Session;
 
-/// Returns whether the value of `--model` or `--workload` is the path of a program. Built-in names contain neither `/` nor `.`.
-#[must_use]
-pub fn is_path(name: &str) -> bool {
-    name.contains(['/', '.'])
-}
+/// The files of the Python package `labrys`, for client programs on machines without the wheel.
+pub const PYTHON_PACKAGE: [(&str, &str); 5] = [
+    ("__init__.py", include_str!("../../sdk/python/labrys/__init__.py")),
+    ("checking.py", include_str!("../../sdk/python/labrys/checking.py")),
+    ("clients.py", include_str!("../../sdk/python/labrys/clients.py")),
+    ("program.py", process::PYTHON_HOST),
+    ("recorder.py", include_str!("../../sdk/python/labrys/recorder.py")),
+];

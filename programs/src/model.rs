@@ -55,6 +55,9 @@ pub(crate) fn check(
     for worker in 0..model.workers.len() {
         model.with_started(worker, |worker| worker.repeat(program));
     }
+    verdict
+        .statistics
+        .insert("failures-not-checked".to_owned(), (operations.len() - model.call_of.len()).into());
     model.failure.into_inner().map_or(Ok(verdict), Err)
 }
 

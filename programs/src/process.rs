@@ -11,7 +11,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-const PYTHON_HOST: &str = include_str!("../../sdk/python/labrys/program.py");
+use crate::workload::Generated;
+
+pub(crate) const PYTHON_HOST: &str = include_str!("../../sdk/python/labrys/program.py");
 
 /// Reads [`PYTHON_HOST`] from standard input. `-c` puts the working directory on the module path; it is removed, because it may be
 /// a run directory from a stranger.
@@ -81,6 +83,9 @@ pub(crate) struct Hello {
     pub provides: Vec<Capability>,
     #[serde(default)]
     pub include: Vec<Include>,
+    /// The built-in model that checks a workload's histories.
+    pub model: Option<String>,
+    pub ready: Option<Generated>,
 }
 
 /// A model, checker or workload in a file. It keeps no process: each use starts its own.

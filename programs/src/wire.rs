@@ -48,7 +48,13 @@ pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
             json(&mut out, value);
         }
     }
-    for (name, fields) in [("fields", operation.fields()), ("result_fields", operation.result_fields())] {
+    let returned = operation
+        .result_fields()
+        .iter()
+        .filter(|field| include.contains(&Include::Process) || !is_routing(field));
+    for (name, fields) in
+        [("fields", Vec::from_iter(operation.fields())), ("result_fields", returned.collect())]
+    {
         if !fields.is_empty() {
             let _ = write!(out, r#","{name}":"#);
             object(&mut out, fields.iter().map(|(name, value)| (name.to_string(), value)));
@@ -65,6 +71,11 @@ pub(crate) fn members(operation: &Operation, include: &[Include]) -> String {
         times(&mut out, operation);
     }
     out
+}
+
+/// Returns whether a field of a completion only says which node answered.
+fn is_routing((name, _): &(Text, Value)) -> bool {
+    name == "node"
 }
 
 fn times(out: &mut String, operation: &Operation) {
@@ -133,20 +144,29 @@ pub(crate) fn list<T>(
 
 /// Describes an operation: `put "x" 3 version=1`, `get "x" → 3`. The key is left out if it names the operation's `partition`.
 pub(crate) fn describe(operation: &Operation, partition: Option<&Value>) -> String {
-    let fields = |fields: &[(Text, Value)]| -> String {
-        fields.iter().map(|(name, value)| format!(" {name}={value}")).collect()
-    };
+    let show = |(name, value): &(Text, Value)| format!(" {name}={value}");
     let key = operation.key().filter(|&key| Some(key) != partition);
     let arguments = key.into_iter().chain(Some(operation.value()).filter(|value| !value.is_nil()));
     let arguments: String = arguments.map(|value| format!(" {value}")).collect();
     let outcome = match operation.completion() {
-        Completion::Ok { value, .. } if value == operation.value() && !value.is_nil() => String::new(),
+        Completion::Ok { value, .. }
+            if !operation.value().is_nil() && (value == operation.value() || value.is_nil()) =>
+        {
+            String::new()
+        }
         Completion::Ok { value, .. } => format!(" → {value}"),
         Completion::Fail { error: Some(error), .. } => format!(" → failed with {error}"),
         Completion::Fail { .. } => " → failed".to_owned(),
         Completion::Info { .. } => " → unknown".to_owned(),
     };
-    let (given, returned) = (fields(operation.fields()), fields(operation.result_fields()));
+    let given: String = operation.fields().iter().map(show).collect();
+    // A record of a whole operation has its fields on both events.
+    let returned: String = operation
+        .result_fields()
+        .iter()
+        .filter(|field| !is_routing(field) && !operation.fields().contains(field))
+        .map(show)
+        .collect();
     format!("{}{arguments}{given}{outcome}{returned}", operation.f())
 }
 

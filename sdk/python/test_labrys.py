@@ -1,11 +1,15 @@
 """Records correct and broken registers. `labrys` must be in `PATH`."""
 
+import contextlib
+import io
 import os
+import pathlib
 import subprocess
 import tempfile
 import threading
 import unittest
 
+import labrys
 from labrys import History
 
 THREADS = 4
@@ -82,6 +86,22 @@ class Recorded(unittest.TestCase):
         with self.history.operation("read", "x") as op:
             op.value = 1
         self.assert_exit_code(0)
+
+    def test_check_uses_a_model_with_further_fields_and_prints_the_counterexample(self):
+        model = pathlib.Path(__file__).parents[2] / "docs/examples/versioned.py"
+        with self.history.operation("put", "x", "a", version=0):
+            pass
+        with self.history.operation("get", "x") as op:
+            op.value = "a"
+        self.assertTrue(labrys.check(self.history, model=model))
+        with self.history.operation("put", "x", "b", version=0):
+            pass
+        with contextlib.redirect_stdout(io.StringIO()) as printed:
+            verdict = labrys.check(self.history, model=model, all=True)
+        self.assertEqual((bool(verdict), verdict.validity), (False, "invalid"))
+        self.assertIn('put "b" version=0', printed.getvalue())
+        with self.assertRaisesRegex(labrys.Error, "unknown model"):
+            labrys.check(self.history, model="nothing")
 
     def test_bytes_are_refused_with_a_hint(self):
         with self.assertRaisesRegex(TypeError, r"read.* b'1'.*value\.decode\(\)"):

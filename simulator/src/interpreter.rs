@@ -1,7 +1,6 @@
 //! The simulated interpreter. Runs the same generators and client logic as a real run, and records the same events.
 
-use labrys_harness::interpreter::completion;
-use labrys_history::{Draft, Event as Recorded, EventKind};
+use labrys_history::{Event as Recorded, EventKind};
 use labrys_seed::Seed;
 use labrys_store::client::logic::{
     Action, ClientLogic, ClientOptions, Event as ClientEvent, Reply, Request, RequestId,
@@ -108,8 +107,7 @@ impl World {
         self.threads.occupy(thread);
         let Thread::Client(client) = thread else { return self.begin_fault(&op) };
         let number = process.number().unwrap_or_default();
-        let draft = Draft::new(process, EventKind::Invoke, op.f.clone(), op.value.clone());
-        let invocation = self.record(draft.with_key(op.key.clone()));
+        let invocation = self.record(op.invocation(process));
         let transactions = TransactionMode::for_client(number, &self.config.consistency);
         let (execution, next) = Execution::begin(op, transactions);
         let timeout_ms = u64::try_from(self.config.operation_timeout.as_millis()).unwrap_or(u64::MAX);
@@ -203,7 +201,7 @@ impl World {
             self.clients[client].retire();
         }
         let node = node.and_then(|node| self.nodes.get(node)).map(|node| node.name.as_str().into());
-        let event = self.record(completion(&invocation, outcome).with_node(node));
+        let event = self.record(outcome.completion(&invocation).with_node(node));
         self.completed.push((Thread::Client(client), event));
     }
 }

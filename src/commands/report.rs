@@ -67,7 +67,7 @@ fn index(root: &Path) -> Outcome {
 /// Checks the history of a run that ended without a verdict.
 fn check_now(config: &TestConfig, directory: &RunDirectory) -> Result<Verdict, Failure> {
     eprintln!("labrys: the run was interrupted before its verdict; checking its history");
-    let verdict = check_recorded_run(config, directory).map_err(Failure::usage)?;
+    let verdict = check_recorded_run(config, &[], directory).map_err(Failure::usage)?;
     directory.write_verdict(&verdict)?;
     Ok(verdict)
 }

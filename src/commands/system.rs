@@ -4,10 +4,11 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use labrys_harness::config::ConfigError;
+use labrys_harness::config::{ConfigError, invalid};
 use labrys_harness::swarm;
 use labrys_harness::system::trial::{Finding, Trial};
 use labrys_harness::system::{Cluster, ClusterSettings, System, find_programs};
+use labrys_harness::workload::Source;
 use labrys_seed::Seed;
 use labrys_testbed::supervisor::{self, Entered, TestNamespaces};
 use labrys_testbed::{NetnsTestbed, OBSERVER_ADDRESS};
@@ -75,6 +76,9 @@ struct CheckArguments {
     /// Number of nodes [default: the system's, or 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=99))]
     nodes: Option<u8>,
+    /// Workload whose operations to try [default: register if the system supports it, or else its first]
+    #[arg(long, value_name = "NAME|FILE")]
+    workload: Option<String>,
     /// Option of the system; repeatable
     #[arg(long, value_name = "NAME=VALUE")]
     option: Vec<String>,
@@ -187,9 +191,18 @@ fn check(arguments: &CheckArguments) -> Outcome {
         let checked = system.description.check_option(name, value);
         checked.map_err(|problem| Failure::usage(anyhow::anyhow!("--option: {problem}")))?;
     }
+    let first = system.description.workloads.first().filter(|_| !system.description.supports_register());
+    let workload = arguments.workload.as_ref().or(first).map_or("register", String::as_str);
+    system.check_workload(workload).map_err(|problem| Failure::usage(invalid("--workload", problem)))?;
     if let Some(directory) = &arguments.directory {
         return match supervisor::enter(None)? {
-            Entered::Inside(namespaces) => check_inside(arguments, &system, &namespaces, directory),
+            Entered::Inside(namespaces) => check_inside(
+                arguments,
+                &system,
+                &Source::load(workload).map_err(Failure::usage)?,
+                &namespaces,
+                directory,
+            ),
             Entered::Finished { exit_code, .. } => Ok(exit_code),
         };
     }
@@ -214,6 +227,7 @@ fn check(arguments: &CheckArguments) -> Outcome {
 fn check_inside(
     arguments: &CheckArguments,
     system: &System,
+    workload: &Source,
     namespaces: &TestNamespaces,
     directory: &Path,
 ) -> Outcome {
@@ -226,18 +240,20 @@ fn check_inside(
         options: arguments.option.clone(),
         observer_address: Some(OBSERVER_ADDRESS.into()),
         clients_log: directory.join("clients.log"),
-        ..ClusterSettings::new(program, Seed(1))
+        ..ClusterSettings::new(program, Seed(1)).for_workload(workload, &system.description)
     };
     let hosts = testbed.hosts().into_iter().zip(directories).collect();
     let cluster = Cluster::new(&system, hosts, &settings)?;
-    let works = crate::runtime()?.block_on(Trial::new(&cluster, arguments.recovery_timeout).run(|step| {
-        let (sign, text) = match &step.finding {
-            Finding::Works(text) => ("ok     ", text),
-            Finding::Limited(text) => ("limited", text),
-            Finding::Fails(text) => ("FAILED ", text),
-        };
-        println!("{sign}  {}: {text}", step.what);
-    }));
+    let works = crate::runtime()?.block_on(
+        Trial::new(&cluster, arguments.recovery_timeout).with_workload(workload).run(|step| {
+            let (sign, text) = match &step.finding {
+                Finding::Works(text) => ("ok     ", text),
+                Finding::Limited(text) => ("limited", text),
+                Finding::Fails(text) => ("FAILED ", text),
+            };
+            println!("{sign}  {}: {text}", step.what);
+        }),
+    );
     // Otherwise the nodes would write into a directory that is being removed.
     crate::runtime()?.block_on(async {
         for node in 0..nodes {
@@ -246,7 +262,9 @@ fn check_inside(
         anyhow::Ok(())
     })?;
     if works {
-        println!("\nThe description works. Next: labrys test --system {}", arguments.system);
+        let workload =
+            arguments.workload.as_ref().map(|name| format!(" --workload {name}")).unwrap_or_default();
+        println!("\nThe description works. Next: labrys test --system {}{workload}", arguments.system);
         return Ok(0);
     }
     let errors = std::fs::read_to_string(&settings.clients_log).unwrap_or_default();

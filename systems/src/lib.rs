@@ -168,9 +168,14 @@ fn unknown(name: &str) -> ConfigError {
 /// A system's directory, and the embedded files to unpack into it.
 type Location = (PathBuf, Vec<(&'static str, &'static [u8])>);
 
-fn system(name: &str, description: Description, (directory, files): Location) -> Result<System, ConfigError> {
+fn system(
+    name: &str,
+    mut description: Description,
+    (directory, files): Location,
+) -> Result<System, ConfigError> {
+    description.anchor_paths(&directory);
     let protocol = match &description.client {
-        ClientKind::Program(_) => None,
+        ClientKind::Program(_) | ClientKind::None => None,
         ClientKind::Protocol { name: protocol, settings } => {
             let made = protocol_of(&description, protocol, settings);
             Some(made.map_err(|problem| invalid("--system", format!("`{name}`: {problem}")))?)
@@ -227,7 +232,12 @@ pub fn resolve(options: TestOptions, fresh_seed: Seed) -> Result<(TestConfig, Sy
     let has_clock_faults = names.into_iter().any(|name| name.starts_with("clock"))
         || options.faults.as_ref().is_some_and(|faults| faults.families().contains(&Family::Clock));
     defaults.clock_by = (has_clock_faults && !has_own_clock && is_local).then_some(ClockBy::Libfaketime);
-    let config = options.or(defaults).resolve(fresh_seed)?;
+    defaults.workload =
+        system.description.workloads.first().filter(|_| !system.description.supports_register()).cloned();
+    let mut options = options.or(defaults);
+    let workload = options.workload.clone().unwrap_or_else(|| TestConfig::defaults().workload);
+    options.model = options.model.or_else(|| system.description.models.get(&workload).cloned());
+    let config = options.resolve(fresh_seed)?;
     let config = system.with_supported_faults(config)?;
     system.check(&config)?;
     Ok((if randomizes_faults { without_unplanned_faults(config)? } else { config }, system))

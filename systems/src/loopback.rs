@@ -109,6 +109,7 @@ pub async fn format_outcome(client: &mut dyn Client, op: &Op, timeout: Duration)
         Outcome::Ok(value) => format!("ok {value}"),
         Outcome::Fail { error } => format!("fail {error}"),
         Outcome::Info { error } => format!("info {error}"),
+        with_fields => format!("{with_fields:?}"),
     }
 }
 

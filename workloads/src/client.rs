@@ -3,8 +3,20 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use labrys_history::{Text, Value};
+use labrys_history::{Draft, Event, EventKind, Process, Text, Value};
 use thiserror::Error;
+
+/// Further fields of an operation or an outcome, by name.
+pub type Fields = Vec<(Text, Value)>;
+
+/// Errors with which a healthy system rejects an operation because of its state.
+const REJECTIONS: [&str; 3] = ["precondition-failed", "not-found", "not-empty"];
+
+/// Returns whether a completion shows that the system processed the operation: it is `ok`, or a rejection such as `not-found`.
+pub fn is_answer(kind: EventKind, error: Option<&Value>) -> bool {
+    let is_rejection = error.and_then(Value::as_text).is_some_and(|error| REJECTIONS.contains(&error));
+    kind == EventKind::Ok || (kind == EventKind::Fail && is_rejection)
+}
 
 /// An operation for a client to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,17 +27,31 @@ pub struct Op {
     pub key: Option<Value>,
     /// The argument.
     pub value: Value,
+    /// Further arguments, e.g. the condition of a write.
+    pub fields: Fields,
 }
 
 impl Op {
     /// Creates an operation without a key.
     pub fn new(f: impl Into<Text>, value: Value) -> Op {
-        Op { f: f.into(), key: None, value }
+        Op { f: f.into(), key: None, value, fields: Fields::new() }
     }
 
     /// Sets the operation's key.
     pub fn on_key(self, key: Value) -> Op {
         Op { key: Some(key), ..self }
+    }
+
+    /// Adds a further field.
+    pub fn with_field(mut self, name: &str, value: Value) -> Op {
+        self.fields.push((name.into(), value));
+        self
+    }
+
+    /// Returns the event with which `process` invokes this operation.
+    pub fn invocation(&self, process: Process) -> Draft {
+        let Op { f, key, value, fields } = self.clone();
+        Draft { key, fields, ..Draft::new(process, EventKind::Invoke, f, value) }
     }
 }
 
@@ -42,6 +68,52 @@ pub enum Outcome {
     Fail { error: Value },
     /// The outcome is unknown.
     Info { error: Value },
+    /// One of the above, with further fields for the model and the report, e.g. the version that a write created.
+    WithFields(Box<Outcome>, Fields),
+}
+
+impl Outcome {
+    /// Returns the outcome without its further fields.
+    pub fn without_fields(self) -> Outcome {
+        match self {
+            Outcome::WithFields(outcome, _) => outcome.without_fields(),
+            outcome => outcome,
+        }
+    }
+
+    /// See [`is_answer`].
+    pub fn is_answer(&self) -> bool {
+        match self {
+            Outcome::Ok(_) => true,
+            Outcome::Fail { error } => is_answer(EventKind::Fail, Some(error)),
+            Outcome::Info { .. } => false,
+            Outcome::WithFields(outcome, _) => outcome.is_answer(),
+        }
+    }
+
+    /// Returns the completion of `invocation`. Its value is the result for `ok`, and the invocation's value otherwise.
+    pub fn completion(self, invocation: &Event) -> Draft {
+        let without_result = |kind, error| {
+            Draft::completion(invocation, kind, invocation.value.clone()).with_error(Some(error))
+        };
+        match self {
+            Outcome::Ok(value) => Draft::completion(invocation, EventKind::Ok, value),
+            Outcome::Fail { error } => without_result(EventKind::Fail, error),
+            Outcome::Info { error } => without_result(EventKind::Info, error),
+            Outcome::WithFields(outcome, fields) => Draft { fields, ..outcome.completion(invocation) },
+        }
+    }
+}
+
+impl std::fmt::Display for Outcome {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Outcome::Ok(value) => write!(formatter, "`ok` and {value}"),
+            Outcome::Fail { error } => write!(formatter, "`fail` ({error})"),
+            Outcome::Info { error } => write!(formatter, "`info` ({error})"),
+            Outcome::WithFields(outcome, _) => outcome.fmt(formatter),
+        }
+    }
 }
 
 /// A client could not be opened. No operation was sent.

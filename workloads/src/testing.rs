@@ -171,22 +171,12 @@ impl Run {
 
     fn begin(&mut self, invocation: Invocation) {
         let reply = (self.simulation.reply)(&invocation);
-        let (kind, value, error) = match reply.outcome {
-            Outcome::Ok(value) => (EventKind::Ok, value, None),
-            Outcome::Fail { error } => (EventKind::Fail, invocation.op.value.clone(), Some(error)),
-            Outcome::Info { error } => (EventKind::Info, invocation.op.value.clone(), Some(error)),
-        };
-        let is_nemesis = invocation.thread == Thread::Nemesis;
-        let begin_kind = if is_nemesis { EventKind::Info } else { EventKind::Invoke };
-        let end_kind = if is_nemesis { EventKind::Info } else { kind };
-        let event = |kind, value, error| {
-            let mut event =
-                Event::new(0, 0, invocation.process.clone(), kind, invocation.op.f.clone(), value);
-            event.key = invocation.op.key.clone();
-            event.with_error(error)
-        };
-        let completion = event(end_kind, value, error);
-        self.record(event(begin_kind, invocation.op.value.clone(), None));
+        let mut begin = invocation.op.invocation(invocation.process.clone()).at(0, 0);
+        let mut completion = reply.outcome.completion(&begin).at(0, 0);
+        if invocation.thread == Thread::Nemesis {
+            (begin.kind, completion.kind) = (EventKind::Info, EventKind::Info);
+        }
+        self.record(begin);
         self.threads.occupy(invocation.thread);
         self.taken += 1;
         let due_ns = self.time_ns.saturating_add(reply.latency_ns);

@@ -2,6 +2,7 @@
 //!
 //! A run is *unknown* if all its faults occurred while the clients were idle, or had no effect (a partition without traffic, a
 //! kill of a dead node). A fault whose events do not say whether it took effect counts as effective ([`crate::observer`]).
+//! In a run without clients, it is enough that a fault took effect.
 //!
 //! A fault is active from the completion of its apply step to the start of its undo step, or to the end of the history. Intervals
 //! are closed. O(n log n) for n faults and operations.
@@ -31,7 +32,8 @@ impl Checker for FaultsOverlapped {
         let effective: Vec<&AppliedFault> =
             faults.iter().filter(|fault| fault.took_effect != Some(false)).collect();
         let active = effective.iter().map(|fault| (fault.applied_ns, fault.undo_ns.unwrap_or(u64::MAX)));
-        let overlapping = active.filter(|active| overlaps(*active, &in_flight)).count();
+        let overlapping =
+            active.filter(|active| in_flight.is_empty() || overlaps(*active, &in_flight)).count();
         let missed = self.requested && overlapping == 0;
         let reason = match (missed, faults.len(), effective.len()) {
             (false, ..) => String::new(),

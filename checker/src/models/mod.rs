@@ -27,6 +27,7 @@ pub use accounts::Accounts;
 pub(crate) use accounts::{account, balances, without_balance};
 pub(crate) use container::ContainerCall;
 pub use counter::Counter;
+pub(crate) use counter::CounterCall;
 pub use disciplines::{Bag, PriorityQueue, Queue, Stack};
 pub use fenced_register::FencedRegister;
 pub use lease::Lease;
@@ -39,7 +40,7 @@ pub use ordered_map::OrderedMap;
 pub use register::{PRECONDITION_FAILED, Register, RegisterCall};
 pub use session_register::SessionRegister;
 pub use set::Set;
-pub(crate) use shape::{unknown_function, wrong_argument, wrong_initial, wrong_result};
+pub(crate) use shape::{is_field, unknown_function, wrong_argument, wrong_initial, wrong_result};
 pub use versioned_register::VersionedRegister;
 
 use crate::linearizable::Linearizable;

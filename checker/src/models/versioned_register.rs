@@ -1,6 +1,7 @@
 //! The model `versioned-register`: one value for each key, with conditional writes.
 //!
-//! The functions are `get` (or `read`), `put` (or `write`), `cas [expected new]` and `delete`. A missing key reads as nil. Further fields of an
+//! The functions are `get` (or `read`), `put` (or `write`), `create` (put if absent), `cas [expected new]` and `delete`.
+//! A missing key reads as nil. Further fields of an
 //! operation carry conditions and versions; case does not matter in their names, nor `-` versus `_`.
 //!
 //! | scheme | condition of a write or delete | in a result | rule |
@@ -255,7 +256,7 @@ fn value_after<'h>(operation: &Operation<'h>) -> Option<&'h Value> {
     match operation.f() {
         "get" | "read" => Some(result),
         _ if shape::as_yes_or_no(result) == Some(false) => None,
-        "put" | "write" => Some(operation.value()),
+        "put" | "write" | "create" => Some(operation.value()),
         "cas" => operation.value().as_sequence()?.get(1),
         _ => None,
     }
@@ -293,10 +294,11 @@ impl Model for VersionedRegister {
         match (operation.f(), operation.value().as_sequence()) {
             ("get" | "read", _) => self.read(operation),
             ("put" | "write", _) => write("put", operation.value(), Vec::new()),
+            ("create", _) => write("put", operation.value(), vec![Fact::Exists(false)]),
             ("delete", _) => write("delete", &Value::Nil, Vec::new()),
             ("cas", Some([expected, new])) => write("put", new, vec![Fact::Value(expected.clone())]),
             ("cas", _) => Err(shape::wrong_argument(Self::NAME, operation, "a pair [expected new]")),
-            _ => Err(shape::unknown_function(Self::NAME, operation, "get, put, cas, delete")),
+            _ => Err(shape::unknown_function(Self::NAME, operation, "get, put, create, cas, delete")),
         }
     }
 

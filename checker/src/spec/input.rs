@@ -3,7 +3,7 @@
 use labrys_history::{Completion, History, Operation, Outcome, Process, Value, is_read};
 
 use super::question::Question;
-use super::{CheckSpec, usage};
+use super::{CheckSpec, models_with_field, usage};
 use crate::checker::CheckError;
 use crate::invariants::Available;
 use crate::models::Lease;
@@ -19,6 +19,13 @@ pub(super) fn validate(history: &History, spec: &CheckSpec, question: &Question)
         return usage(format!(
             "{untimed} events have no time, but the model {} needs times to check how long leases last",
             Lease::NAME
+        ));
+    }
+    let is_read_anyway = |name: &&String| models_with_field(name).any(|model| model == question.model);
+    if let Some(name) = spec.read.ignore_fields.iter().find(is_read_anyway) {
+        return usage(format!(
+            "--ignore-field {name} does nothing: the model {} reads that field. Remove the option",
+            question.model
         ));
     }
     if question.is_run || question.model == "kafka" {

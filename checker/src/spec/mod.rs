@@ -6,9 +6,11 @@
 //! - `question` resolves the model, the level and the initial value, and refuses options that would do nothing.
 //! - `input` refuses operations with parts that the model would ignore.
 //! - `readings` finds the plausible readings and combines their verdicts; `rewrite` applies a reading to a history.
+//! - `own` runs the user's own checkers in place of a built-in model.
 //! - `scope` lists what a verdict assumes and what it leaves unchecked.
 
 mod input;
+mod own;
 mod question;
 mod readings;
 mod rewrite;
@@ -25,8 +27,9 @@ use crate::invariants::{Available, FaultCoverage};
 use crate::statistics::Statistics;
 use crate::transactions::Isolation;
 use crate::verdict::{CheckVerdict, Validity, Verdict};
+pub use own::check_with;
 use question::Question;
-pub use question::{consistency_names, model_names};
+pub use question::{consistency_names, fields_of, is_path, model_names, models_with_field};
 
 /// The model is detected from this many transactions, unless later ones do not fit it. Examining all of them would take a third
 /// of the time of the check.
@@ -46,6 +49,9 @@ pub fn detect(history: &History) -> Result<CheckSpec, CheckError> {
 /// # Errors
 /// Fails if the operations do not fit the model, or a part of the specification or of an operation would be ignored.
 pub fn check(history: &History, spec: &CheckSpec, context: &Context<'_>) -> Result<Verdict, CheckError> {
+    if spec.run.is_some() && spec.model.is_none() && !has_operations(history) {
+        return check_without_clients(history, spec, context);
+    }
     match check_sampled(history, spec, context, SAMPLED_TRANSACTIONS) {
         Err(_) if history.events().len() > SAMPLED_TRANSACTIONS => {
             check_sampled(history, spec, context, usize::MAX)
@@ -63,19 +69,45 @@ fn check_sampled(
     let question = Question::of(history, spec, sampled)?;
     input::validate(history, spec, &question)?;
     let spec = CheckSpec { model: Some(question.model.clone()), ..spec.clone() };
-    let mut verdict = match has_operations(history) || spec.allow_vacuous {
+    let verdict = match has_operations(history) || spec.allow_vacuous {
         true => readings::check(history, &spec, &question, context)?,
         false => Verdict { spec: spec.clone(), ..Verdict::of(Vec::new()) },
     };
-    let others = CheckConfig { context: *context, ..other_checkers(history, &spec) };
+    complete(verdict, history, &spec, &question, context)
+}
+
+/// Checks a run that only injected faults: its nodes must not crash, and must recover.
+fn check_without_clients(
+    history: &History,
+    spec: &CheckSpec,
+    context: &Context<'_>,
+) -> Result<Verdict, CheckError> {
+    let checkers = other_checkers(history, &CheckSpec { allow_vacuous: true, ..spec.clone() });
+    let verdict = crate::check(history, &CheckConfig { context: *context, ..checkers })?;
+    Ok(Verdict {
+        spec: spec.clone(),
+        not_checked: vec!["consistency, because the run had no clients".to_owned()],
+        ..verdict
+    })
+}
+
+/// Adds the checks that do not depend on the model to its verdict, and states the verdict's scope.
+fn complete(
+    mut verdict: Verdict,
+    history: &History,
+    spec: &CheckSpec,
+    question: &Question,
+    context: &Context<'_>,
+) -> Result<Verdict, CheckError> {
+    let others = CheckConfig { context: *context, ..other_checkers(history, spec) };
     verdict.checks.extend(crate::check(history, &others)?.checks);
     verdict.validity = verdict.checks.iter().map(|check| check.validity).max().unwrap_or(Validity::Unknown);
-    if let Some(reason) = scope::gap(history, &question).filter(|_| verdict.validity == Validity::Valid) {
+    if let Some(reason) = scope::gap(history, question).filter(|_| verdict.validity == Validity::Valid) {
         verdict.checks.insert(0, CheckVerdict::new("complete-input", Validity::Unknown, reason, Vec::new()));
         verdict.validity = Validity::Unknown;
     }
-    verdict.assumptions = scope::assumptions(history, &question, &verdict);
-    verdict.not_checked = scope::not_checked(history, &question, &verdict);
+    verdict.assumptions = scope::assumptions(history, question, &verdict);
+    verdict.not_checked = scope::not_checked(history, question, &verdict);
     verdict.set_files("FILE");
     Ok(verdict)
 }

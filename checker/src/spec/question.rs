@@ -1,16 +1,17 @@
 //! [`Question`]: the model and the property that a specification asks about.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use labrys_history::{History, Operation, Step, Value, read_value};
+use labrys_history::{History, Operation, Step, Value, argument, read_value};
 use rustc_hash::FxHashMap;
 
 use super::{CheckSpec, is_run, usage};
 use crate::check::CheckConfig;
-use crate::checker::CheckError;
+use crate::checker::{CheckError, Checker};
 use crate::initial::Initial;
 use crate::invariants::LocksExclude;
-use crate::models::{self, FencedRegister, MODELS, ModelChoiceError};
+use crate::models::{self, FencedRegister, MODELS, ModelChoiceError, OrderedMap, VersionedRegister};
 use crate::specifications::{SPECIFICATIONS, Specification};
 use crate::transactions::consistency::Level;
 use crate::transactions::sessions::{Guarantee, Sessions};
@@ -30,6 +31,28 @@ const WITHOUT_INITIAL: [&str; 5] = ["kafka", "long-fork", "monotonic-ids", "uniq
 pub fn model_names() -> impl Iterator<Item = &'static str> {
     let data_models = DataModel::ALL.into_iter().map(DataModel::name);
     MODELS.iter().map(|model| model.name).chain(data_models).chain(SPECIFICATIONS.iter().map(|row| row.name))
+}
+
+/// Returns the further fields that a built-in model reads.
+#[must_use]
+pub fn fields_of(model: &str) -> &'static [&'static str] {
+    match model {
+        VersionedRegister::NAME => VersionedRegister::FIELDS,
+        OrderedMap::NAME => OrderedMap::FIELDS,
+        "eventual-counter" | "set-full" | "total-queue" => &["final", "final?"],
+        _ => &[],
+    }
+}
+
+/// Returns the built-in models that read the field which a file calls `name`.
+pub fn models_with_field(name: &str) -> impl Iterator<Item = &'static str> {
+    model_names().filter(move |model| fields_of(model).iter().any(|field| models::is_field(name, field)))
+}
+
+/// Returns whether the name of a model or a workload is the path of a program. Built-in names contain neither `/` nor `.`.
+#[must_use]
+pub fn is_path(name: &str) -> bool {
+    name.contains(['/', '.'])
 }
 
 /// Returns the names that [`CheckSpec::consistency`] accepts, without aliases.
@@ -53,6 +76,8 @@ pub(super) struct Question {
     pub property: Property,
     pub are_transactions: bool,
     pub is_run: bool,
+    /// The user's own checkers, which replace those of a built-in model.
+    pub own: Vec<Arc<dyn Checker>>,
 }
 
 impl Question {
@@ -66,9 +91,15 @@ impl Question {
         let level = spec.consistency.as_deref().filter(|name| !is_default(name));
         let needs_isolation = are_transactions && (level.is_some() || spec.assume.is_some());
         let model = match spec.model.as_deref() {
+            Some(model) if is_path(model) => {
+                return usage(format!(
+                    "the model is the program {model:?}, and a run directory cannot start programs. If you trust that file, run `labrys check` with {}",
+                    argument("model", model)
+                ));
+            }
             Some(model) if !model_names().any(|name| name == model) => {
                 return usage(format!(
-                    "unknown model {model:?}. Use one of {}",
+                    "unknown model {model:?}. Use one of {}, or a file (docs/models.md)",
                     model_names().collect::<Vec<_>>().join(", ")
                 ));
             }
@@ -84,6 +115,7 @@ impl Question {
             property,
             are_transactions,
             is_run: is_run(history, spec),
+            own: Vec::new(),
         })
     }
 
@@ -156,6 +188,7 @@ impl Question {
     pub fn checkers<'a>(&self, initial: &Initial) -> Result<CheckConfig<'a>, CheckError> {
         let (model, config) = (&self.model, CheckConfig::default());
         match self.property {
+            _ if !self.own.is_empty() => return Ok(self.own.iter().cloned().fold(config, CheckConfig::with)),
             Property::Isolation(..) => return Ok(config.with(self.isolation(initial))),
             Property::Sessions(guarantee) => {
                 return Ok(config.with(Sessions {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use labrys_history::{Completion, FOUND, History, Operation, Process, code, is_read};
 
 use super::question::{Property, Question};
-use super::{CheckSpec, Compare, NilRead};
+use super::{CheckSpec, Compare, NilRead, models_with_field};
 use crate::Checker as _;
 use crate::initial::{INITIAL, NEVER_OBSERVED};
 use crate::invariants::{ONE_LEADER_PER_TERM, REPLICAS_AGREE};
@@ -151,6 +151,9 @@ pub(super) fn not_checked(history: &History, question: &Question, verdict: &Verd
             .map(|values| format!("duplicate deliveries, which this model allows: {values}")),
     );
     gaps.extend(metadata(history, spec).filter(|_| !question.is_run));
+    gaps.extend(count("failures-not-checked").map(|count| {
+        format!("the errors of {count} failed operations. The model gets them with `include = [\"failed\"]`")
+    }));
     if model == "bank" {
         gaps.push("the effect of each transfer on later reads (--model accounts)".to_owned());
     }
@@ -175,6 +178,7 @@ fn metadata(history: &History, spec: &CheckSpec) -> Option<String> {
     let is_new = |name: &&str| {
         !["node", FOUND, "original-time", "transaction-order"].contains(name)
             && !spec.read.ignore_fields.contains(*name)
+            && !models_with_field(name).any(|model| Some(model) == spec.model.as_deref())
     };
     let names: Vec<&str> = names.into_iter().filter(is_new).collect();
     let are_unread = !spec.read.keep_fields && !spec.read.ignore_fields.contains("*");

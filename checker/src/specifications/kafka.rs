@@ -6,6 +6,8 @@
 //! | `txn`, `send`, `poll` with steps | `ok` | the steps took effect, as a transaction |
 //! | step `[:send k v]` | `[:send k [o v]]` | `v` is in log `k` at offset `o`; values are unique |
 //! | step `[:poll]` | `[:poll {k [[o v] …]}]` | the next records of each log, with their offsets |
+//! | `produce v` | `ok o` | `v` is at offset `o` of the operation's key, which is a log of its own |
+//! | `fetch o` | `ok [[o v] …]` | consecutive records of that log, from offset `o` on |
 //! | `assign [k …]`, `subscribe [k …]` | `ok`, `info` | the process switches logs and may resume at any offset |
 //!
 //! Anomalies:
@@ -120,43 +122,111 @@ impl<'h> Logs<'h> {
                         Some([offset, value]) if is_ok && argument != Some(sent) => (offset.as_int(), value),
                         _ => (None, sent),
                     };
-                    let record = self.record(log, value);
-                    // A failed retry does not undo an earlier attempt, so keep the attempt that most likely
-                    // took effect.
-                    let was_sent = |number: usize| match operations[number].completion() {
-                        Completion::Ok { .. } => 2,
-                        Completion::Info { .. } => 1,
-                        Completion::Fail { .. } => 0,
-                    };
-                    let Record { sent_by, attempts, first_sent_at, .. } = &mut self.records[record];
-                    *sent_by = sent_by.filter(|&first| was_sent(first) > was_sent(number)).or(Some(number));
-                    if was_sent(number) > 0 {
-                        *attempts += 1;
-                        first_sent_at.get_or_insert(operation.invoked_at());
-                    }
-                    self.accesses.push(Access { operation: number, record, offset, poll: None });
+                    self.add_send(operations, number, log, value, offset);
                 }
                 ("poll", [] | [Value::Nil]) => {}
                 ("poll", _) if !is_ok => {}
                 ("poll", [Value::Map(logs)]) => {
                     self.polls += 1;
                     for (log, records) in logs {
-                        for pair in records.as_sequence()? {
-                            let [offset, value] = pair.as_sequence()? else { return None };
-                            let record = self.record(log, value);
-                            let polled_by = &mut self.records[record].polled_by;
-                            let ended_first =
-                                |first: &usize| operations[*first].completed_at() <= operation.completed_at();
-                            *polled_by = polled_by.filter(ended_first).or(Some(number));
-                            let (offset, poll) = (offset.as_int(), Some(self.polls));
-                            self.accesses.push(Access { operation: number, record, offset, poll });
-                        }
+                        self.add_polled(operations, number, log, records)?;
                     }
                 }
                 _ => return None,
             }
         }
         Some(())
+    }
+
+    fn add_send(
+        &mut self,
+        operations: &[Operation<'h>],
+        number: usize,
+        log: &Value,
+        value: &'h Value,
+        offset: Option<i64>,
+    ) {
+        let operation = &operations[number];
+        let record = self.record(log, value);
+        // A failed retry does not undo an earlier attempt, so keep the attempt that most likely
+        // took effect.
+        let was_sent = |number: usize| match operations[number].completion() {
+            Completion::Ok { .. } => 2,
+            Completion::Info { .. } => 1,
+            Completion::Fail { .. } => 0,
+        };
+        let Record { sent_by, attempts, first_sent_at, .. } = &mut self.records[record];
+        *sent_by = sent_by.filter(|&first| was_sent(first) > was_sent(number)).or(Some(number));
+        if was_sent(number) > 0 {
+            *attempts += 1;
+            first_sent_at.get_or_insert(operation.invoked_at());
+        }
+        self.accesses.push(Access { operation: number, record, offset, poll: None });
+    }
+
+    /// Adds `[[offset value] …]` to the current poll. Returns `None` if they are malformed.
+    fn add_polled(
+        &mut self,
+        operations: &[Operation<'h>],
+        number: usize,
+        log: &Value,
+        records: &'h Value,
+    ) -> Option<()> {
+        let operation = &operations[number];
+        for pair in records.as_sequence()? {
+            let [offset, value] = pair.as_sequence()? else { return None };
+            let record = self.record(log, value);
+            let polled_by = &mut self.records[record].polled_by;
+            let ended_first = |first: &usize| operations[*first].completed_at() <= operation.completed_at();
+            *polled_by = polled_by.filter(ended_first).or(Some(number));
+            let (offset, poll) = (offset.as_int(), Some(self.polls));
+            self.accesses.push(Access { operation: number, record, offset, poll });
+        }
+        Some(())
+    }
+
+    /// Adds a `produce` or a `fetch`. Returns `None` if it is malformed.
+    fn add_simple(&mut self, operations: &[Operation<'h>], number: usize) -> Option<()> {
+        let operation = &operations[number];
+        let log = operation.key().unwrap_or(&Value::Int(0));
+        match (operation.f(), operation.completion()) {
+            ("produce", Completion::Ok { value, .. }) => {
+                self.add_send(operations, number, log, operation.value(), Some(value.as_int()?))
+            }
+            ("produce", _) => self.add_send(operations, number, log, operation.value(), None),
+            (_, Completion::Ok { value, .. }) => {
+                operation.value().as_int()?;
+                self.polls += 1;
+                self.add_polled(operations, number, log, value)?;
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    /// Reports each `fetch` that left out the first record from its offset on. All accesses must be of one log.
+    fn check_fetches(&self, operations: &[Operation<'_>], findings: &mut Findings) {
+        let mut offsets: Vec<i64> = self.accesses.iter().filter_map(|access| access.offset).collect();
+        offsets.sort_unstable();
+        for accesses in self.accesses.chunk_by(|a, b| a.operation == b.operation) {
+            let fetch = &operations[accesses[0].operation];
+            let (Some(from), Some(first), "fetch") = (fetch.value().as_int(), accesses[0].offset, fetch.f())
+            else {
+                continue;
+            };
+            if let Some(expected) = offsets
+                .get(offsets.partition_point(|offset| *offset < from))
+                .filter(|offset| **offset < first)
+            {
+                findings.add(
+                    "skipped",
+                    &[fetch],
+                    &format!(
+                        "a fetch from offset {from} began at {first}, but there is a record at {expected}"
+                    ),
+                );
+            }
+        }
     }
 
     fn describe(&self, record: &Record<'_>) -> String {
@@ -311,7 +381,7 @@ impl<'h> Logs<'h> {
             let process = operation.process();
             // An indeterminate poll may have advanced the position.
             let is_unknown = matches!(operation.completion(), Completion::Info { .. });
-            if is_unknown || matches!(operation.f(), "assign" | "subscribe") {
+            if is_unknown || matches!(operation.f(), "assign" | "subscribe" | "fetch") {
                 assigned.insert(process, number);
             }
             while let Some(access) = accesses.next_if(|access| access.operation == number) {
@@ -370,9 +440,21 @@ pub(super) fn check(
                 logs.add_steps(operations, number)
                     .ok_or_else(|| wrong_argument(NAME, operation, expected))?;
             }
+            "produce" | "fetch" => {
+                let expected = "`produce value` that returns its offset, or `fetch offset` that returns [[offset value] …]";
+                logs.add_simple(operations, number)
+                    .ok_or_else(|| wrong_argument(NAME, operation, expected))?;
+            }
             // Control operations in Jepsen's histories.
             "assign" | "subscribe" | "crash" | "debug-topic-partitions" => {}
-            _ => return Err(unknown_function(NAME, operation, "txn, send, poll, assign, subscribe").into()),
+            _ => {
+                return Err(unknown_function(
+                    NAME,
+                    operation,
+                    "txn, send, poll, assign, subscribe, produce, fetch",
+                )
+                .into());
+            }
         }
     }
     findings.observe(logs.polls);
@@ -380,6 +462,7 @@ pub(super) fn check(
     // A skipped record is often lost too. The skip comes first, because it shows where that happened.
     logs.check_process_order(operations, findings);
     logs.check_delivery(operations, initial, findings);
+    logs.check_fetches(operations, findings);
     logs.check_transactions(operations, findings);
     Ok(())
 }

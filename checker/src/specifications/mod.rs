@@ -9,6 +9,7 @@
 
 mod bank;
 mod causal_reverse;
+mod eventual_counter;
 mod findings;
 mod ids;
 mod kafka;
@@ -52,6 +53,12 @@ pub static SPECIFICATIONS: &[SpecificationRow] = &[
         description: "write, read of all values: a read that sees a write also sees all earlier writes; --initial VALUES ([])",
         functions: &[],
         check: causal_reverse::check,
+    },
+    SpecificationRow {
+        name: "eventual-counter",
+        description: "add, read: reads may be stale, but those with the field `final` show every update; --initial NUMBER (0)",
+        functions: &[],
+        check: eventual_counter::check,
     },
     SpecificationRow {
         name: "kafka",
@@ -102,6 +109,14 @@ pub static SPECIFICATIONS: &[SpecificationRow] = &[
         check: write_skew::check,
     },
 ];
+
+/// Returns whether an operation has the field `final` (Maelstrom's `final?`): the system had time to converge before it.
+fn is_marked_final(operation: &Operation<'_>) -> bool {
+    operation
+        .fields()
+        .iter()
+        .any(|(name, value)| matches!(&**name, "final" | "final?") && *value == Value::Bool(true))
+}
 
 /// A checker from [`SPECIFICATIONS`] with its initial value.
 #[derive(Clone, Debug)]

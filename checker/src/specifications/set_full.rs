@@ -11,6 +11,8 @@
 //! should contain it. The element is
 //!
 //! - *lost*, a violation, if the final reads miss it;
+//! - *diverged*, a violation, if only some of the reads with the field `final` have it. Those are the reads of each replica after it had
+//!   time to converge;
 //! - *stale* if a read missed it but later ones contain it; the statistics report the count and the delay;
 //! - *never read* if no read was invoked after it became known.
 //!
@@ -25,6 +27,7 @@ use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
+use super::is_marked_final;
 use crate::checker::CheckError;
 use crate::initial::Initial;
 use crate::models::{elements, unknown_function, wrong_initial, wrong_result};
@@ -120,7 +123,13 @@ fn check(
     }
     scan_reads(collection, &reads, &numbers, &mut states, findings);
     find_last_reads(&mut reads, &numbers, &mut states);
-    classify(&states, findings);
+    let marked = || operations.iter().filter(|operation| is_marked_final(operation));
+    classify(&states, marked().next().map(Operation::invoked_at), findings);
+    if marked().any(|read| end(read).is_none()) {
+        findings.mark_unknown(
+            "convergence was not observed: a read with the field `final` did not succeed".to_owned(),
+        );
+    }
     Ok(())
 }
 
@@ -180,15 +189,28 @@ fn find_last_reads<'o, 'h>(
     }
 }
 
-/// Classifies each element as lost, stale, stable or never read.
-fn classify(states: &[Element<'_, '_>], findings: &mut Findings) {
+/// Classifies each element. `converged_at` is the invocation of the first read with the field `final`.
+fn classify(states: &[Element<'_, '_>], converged_at: Option<u64>, findings: &mut Findings) {
     let (mut stable, mut stale, mut never_read) = (0, 0, 0);
     let mut latencies_ns = Vec::new();
     for Element { value, added, known, present, absent, .. } in states {
-        let Some((_, known_ns)) = known else { continue };
+        let Some((known_at, known_ns)) = known else { continue };
         let began = |read: &Option<&Operation<'_>>| read.map(|read| read.invoked_at());
+        // An indeterminate addition may surface during the final reads.
+        let is_due = converged_at.is_none_or(|converged_at| *known_at <= converged_at);
         match absent {
-            Some(missed_by) if began(present) < began(absent) => {
+            Some(missed_by)
+                if is_due && is_marked_final(missed_by) && present.is_some_and(is_marked_final) =>
+            {
+                let operations: Vec<&Operation<'_>> =
+                    added.iter().chain(present).chain([missed_by]).copied().collect();
+                findings.add(
+                    "diverged",
+                    &operations,
+                    &format!("{value} is in one final read, but is missing from another"),
+                );
+            }
+            Some(missed_by) if is_due && began(present) < began(absent) => {
                 let was = if added.is_some() { "was added" } else { "was in the initial state" };
                 let message = format!("{value} {was}, but is missing from the final reads");
                 let operations: Vec<&Operation<'_>> = added.iter().chain([missed_by]).copied().collect();

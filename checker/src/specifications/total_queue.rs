@@ -4,13 +4,14 @@
 //! deliver at least once. An indeterminate `dequeue` may have removed any value, so values are reported as
 //! lost only if more are missing than there are such dequeues.
 //!
-//! The test must drain the queue. The history does not record whether it did, so values left in the queue
-//! count as lost.
+//! Values count as lost only after a complete drain: a dequeue that was invoked after the last enqueue found the queue empty, and so
+//! did all dequeues with the field `final`. Otherwise missing values make the verdict unknown.
 
-use labrys_history::{Operation, Value};
+use labrys_history::{Completion, Operation, Value};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
+use super::is_marked_final;
 use crate::checker::CheckError;
 use crate::initial::Initial;
 use crate::model::Model;
@@ -70,7 +71,9 @@ pub(super) fn check(
     let queue = Queue::default();
     let mut values = Values::with_initial(&initial.of(None))?;
     let mut unknown = 0;
+    let (mut enqueued_until, mut empty_at, mut unconfirmed) = (None, None, 0);
     for operation in operations {
+        unconfirmed += usize::from(is_marked_final(operation));
         let Some((is_known, call)) = queue.meaning(operation)?.call() else { continue };
         let (value, is_enqueue) = match call {
             ContainerCall::Insert(value) => (value, true),
@@ -79,12 +82,19 @@ pub(super) fn check(
                 unknown += 1;
                 continue;
             }
-            ContainerCall::Empty => continue,
+            ContainerCall::Empty => {
+                empty_at = Some(operation.invoked_at());
+                unconfirmed -= usize::from(is_marked_final(operation));
+                continue;
+            }
         };
         let counts = values.counts_of(value);
         counts.last = Some(operation);
         if is_enqueue {
             counts.first_enqueue.get_or_insert(operation.invoked_at());
+            if let Completion::Ok { .. } = operation.completion() {
+                enqueued_until = enqueued_until.max(operation.completed_at());
+            }
         } else {
             counts.first_dequeue = counts.first_dequeue.into_iter().chain(operation.completed_at()).min();
         }
@@ -98,6 +108,12 @@ pub(super) fn check(
     let missing: usize =
         values.iter().map(|(_, counts)| counts.enqueued.saturating_sub(counts.dequeued)).sum();
     findings.count("dequeues-of-unknown-outcome", unknown);
+    let is_drained = empty_at > enqueued_until && unconfirmed == 0;
+    if missing > unknown && !is_drained {
+        findings.mark_unknown(format!(
+            "{missing} values were not dequeued, but the queue was not drained. Dequeue until it is empty"
+        ));
+    }
     for (value, counts) in &values {
         let last: Vec<&Operation<'_>> = counts.last.into_iter().collect();
         findings.observe(counts.dequeued);
@@ -109,7 +125,7 @@ pub(super) fn check(
             findings.add("unexpected", &last, &format!("{value} was dequeued {when}"));
         } else if counts.dequeued > attempts {
             findings.count("duplicated", counts.dequeued - attempts);
-        } else if counts.dequeued < counts.enqueued && missing > unknown {
+        } else if counts.dequeued < counts.enqueued && missing > unknown && is_drained {
             findings.add("lost", &last, &format!("{value} was enqueued but never dequeued"));
         } else if counts.dequeued > counts.enqueued {
             findings.count("recovered", counts.dequeued - counts.enqueued);

@@ -132,7 +132,9 @@ fn record_append_allows_duplicates_but_no_losses() {
 fn total_queue_requires_every_value_to_be_dequeued() {
     let values = "0 enqueue 1 → ok\n 0 enqueue 2 → ok\n 0 enqueue 3 → info";
     assert_found("total-queue", &format!("{values}\n 1 dequeue → 2\n 1 dequeue → 1\n 1 dequeue → 1"), "");
-    assert_found("total-queue", &format!("{values}\n 1 dequeue → 2"), "1 lost");
+    assert_found("total-queue", &format!("{values}\n 1 dequeue → 2\n 1 dequeue → nil"), "1 lost");
+    let undrained = format!("1 dequeue → nil\n {values}\n 1 dequeue → 2");
+    assert_eq!(check_operations("total-queue", None, &parse(&undrained)).validity, Validity::Unknown);
     assert_found("total-queue", &format!("{values}\n 1 dequeue → 2\n 2 dequeue → info"), "");
     assert_found(
         "total-queue",
@@ -144,7 +146,11 @@ fn total_queue_requires_every_value_to_be_dequeued() {
         check_operations("total-queue", Some(initial), &parse(text)).validity
     };
     assert_eq!(validity("0 enqueue 1 → ok\n 1 dequeue → 9\n 1 dequeue → 8\n 1 dequeue → 1"), Validity::Valid);
-    assert_eq!(validity("0 enqueue 1 → ok\n 1 dequeue → 9\n 1 dequeue → 1"), Validity::Invalid, "8 is lost");
+    assert_eq!(
+        validity("0 enqueue 1 → ok\n 1 dequeue → 9\n 1 dequeue → 1\n 1 dequeue → nil"),
+        Validity::Invalid,
+        "8 is lost"
+    );
 }
 
 #[test]
@@ -359,14 +365,17 @@ fn set_full_matches_its_definition() {
 fn total_queue_matches_its_definition() {
     let call = |rng: &mut Rng, process: u64| {
         let value = Value::Int(rng.random_range(0..2));
-        if process % 2 == 1 { ("enqueue", value.clone(), value) } else { ("dequeue", Value::Nil, value) }
+        let dequeued = if rng.random_range(0..3) == 0 { Value::Nil } else { value.clone() };
+        if process % 2 == 1 { ("enqueue", value.clone(), value) } else { ("dequeue", Value::Nil, dequeued) }
     };
     compare("total-queue", None, call, |ops| {
         [Value::Int(0), Value::Int(1)].iter().any(|value| {
             let with = |f: &'static str| ops.iter().filter(move |op| op.f == f && op.result == *value);
             let put_in = with("enqueue").map(|op| op.invoked).min();
             let is_early = |out: &Op| put_in.is_none_or(|put_in| out.completed < put_in);
-            with("dequeue").any(is_early) || with("dequeue").count() < with("enqueue").count()
+            let is_last = |empty: &Op| ops.iter().all(|op| op.f != "enqueue" || op.completed < empty.invoked);
+            let is_drained = ops.iter().any(|op| op.result.is_nil() && is_last(op));
+            with("dequeue").any(is_early) || (is_drained && with("dequeue").count() < with("enqueue").count())
         })
     });
 }

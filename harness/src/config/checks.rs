@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use labrys_checker::spec::model_names;
 use labrys_workloads::sessions;
 
 use super::faults::check_interval;
 use super::{
-    ATTACHED, ConfigError, NETNS, TESTBEDS, TestConfig, WORKLOADS, check, invalid, is_valid_consistency,
+    ATTACHED, ConfigError, NETNS, NO_WORKLOAD, TESTBEDS, TestConfig, WORKLOADS, check, invalid, is_path,
+    is_valid_consistency,
 };
 
 /// Maximum number of nodes: their addresses share one /24.
@@ -37,6 +39,9 @@ impl TestConfig {
         })?;
         self.check_clock_by()?;
         self.check_faults()?;
+        check(self.workload != NO_WORKLOAD || self.has_faults()?, "--workload", || {
+            "a run without clients needs faults. Add --nemesis".to_owned()
+        })?;
         self.check_disk()?;
         self.kind_intervals()?;
         self.required_families()?;
@@ -44,8 +49,11 @@ impl TestConfig {
     }
 
     fn check_clients(&self) -> Result<(), ConfigError> {
-        let workloads: Vec<&str> = WORKLOADS.iter().map(|entry| entry.name).collect();
-        one_of("--workload", &self.workload, &workloads)?;
+        let workloads: Vec<&str> = WORKLOADS.iter().map(|entry| entry.name).chain([NO_WORKLOAD]).collect();
+        if !is_path(&self.workload) {
+            one_of("--workload", &self.workload, &workloads)?;
+        }
+        self.check_model()?;
         check(is_valid_consistency(&self.workload, &self.consistency), "--consistency", || {
             let kind = if self.workload == sessions::NAME { "session guarantee" } else { "isolation level" };
             format!("unknown {kind} `{}`. See docs/transactions.md", self.consistency)
@@ -63,6 +71,26 @@ impl TestConfig {
             )
         })?;
         check(self.ops_per_key > 0, "--ops-per-key", || "a key needs at least one operation".to_owned())
+    }
+
+    fn check_model(&self) -> Result<(), ConfigError> {
+        let has_clients = self.workload != NO_WORKLOAD;
+        check(!self.is_simulated() || (has_clients && !is_path(&self.workload)), "--workload", || {
+            format!("the simulator runs only built-in workloads, not `{}`. Use `labrys test`", self.workload)
+        })?;
+        check(!self.is_simulated() || !is_path(&self.model), "--model", || {
+            format!(
+                "the simulator uses only built-in models. Check its history afterwards: labrys check RUN --model {}",
+                self.model
+            )
+        })?;
+        check(has_clients || self.model.is_empty(), "--model", || {
+            "a run without clients has no operations to check".to_owned()
+        })?;
+        if self.model.is_empty() || is_path(&self.model) {
+            return Ok(());
+        }
+        one_of("--model", &self.model, &model_names().collect::<Vec<_>>())
     }
 
     fn check_durations(&self) -> Result<(), ConfigError> {

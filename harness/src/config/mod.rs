@@ -24,6 +24,7 @@ use std::time::Duration;
 use labrys_checker::transactions::consistency::Level;
 use labrys_checker::transactions::sessions::Guarantee;
 use labrys_nemesis::{DiskKind, FaultList};
+pub use labrys_programs::is_path;
 use labrys_seed::Seed;
 use labrys_testbed::Inventory;
 pub use labrys_workloads::WORKLOADS;
@@ -176,8 +177,11 @@ options! {
     [value_name = "N|Nn"] concurrency: Concurrency = |_| Concurrency::Threads(10);
     /// Mean operations per second over all clients; 0 means unlimited
     [value_name = "OPS/S"] rate: f64 = |_| 1000.0;
-    /// What the clients do, e.g. register or list-append
-    [value_name = "NAME"] workload: String = |_| "register".to_owned();
+    /// What the clients do, e.g. register or list-append; a file such as inventory.py; or none for faults without clients
+    [value_name = "NAME|FILE"] workload: String = |_| "register".to_owned();
+    /// What the system promises, e.g. total-queue for a queue that delivers at least once, or a file with a model or a checker. Defaults to
+    /// the entry in `models` of the system's description, or else to the workload's own. See docs/workloads.md
+    [value_name = "NAME|FILE"] model: String = |_| String::new();
     /// Isolation level that clients request and transactions must satisfy, e.g. snapshot-isolation. For the sessions workload, a session
     /// guarantee such as read-your-writes (causal if unset). See docs/transactions.md
     [value_name = "LEVEL"] consistency: String = |_| Level::default().to_string();
@@ -324,6 +328,9 @@ pub const SIMULATOR: &str = "sim";
 /// The values of `--testbed`.
 pub const TESTBEDS: &[&str] = &[NETNS, SSH, ATTACHED, SIMULATOR];
 
+/// The value of `--workload` for a run without clients.
+pub const NO_WORKLOAD: &str = "none";
+
 const DEFAULT_SYSTEM: &str = "labrys-store";
 
 /// Merges two lists of `NAME=VALUE` options by name. `first` takes precedence.
@@ -380,8 +387,18 @@ impl TestConfig {
             time_limit_ms: milliseconds(self.time_limit),
             failover_ms: milliseconds(self.failover_time),
             seed: self.seed.fork("workload"),
+            nodes: self.nodes,
+            recovery_ms: milliseconds(self.recovery_timeout),
+            model: self.model.clone(),
             ..defaults
         }
+    }
+
+    /// Returns the name of the model that checks the history, or the path of the file that has it or names it.
+    pub fn checked_by(&self) -> &str {
+        let of_workload =
+            || labrys_workloads::entry(&self.workload).map_or(&*self.workload, |entry| entry.model);
+        if self.model.is_empty() { of_workload() } else { &self.model }
     }
 
     /// Returns the isolation level, or the default if the workload uses session guarantees.

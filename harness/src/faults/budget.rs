@@ -4,7 +4,7 @@
 //! several elections, or wait for TCP retransmissions. So a run also counts the seconds in which no operation
 //! succeeded.
 
-use crate::config::TestConfig;
+use crate::config::{NO_WORKLOAD, TestConfig};
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
@@ -33,7 +33,8 @@ impl OutageBudget {
     /// Returns `None` if there is no limit, if faults are explicit or required to take effect, or if the rate is too
     /// low to detect an outage.
     pub(crate) fn of(config: &TestConfig) -> Option<OutageBudget> {
-        let is_frequent = config.workload_options().rate_per_second.is_none_or(|rate| rate >= MIN_RATE);
+        let is_frequent = config.workload_options().rate_per_second.is_none_or(|rate| rate >= MIN_RATE)
+            && config.workload != NO_WORKLOAD;
         let may_skip = config.faults.0.is_empty() && config.require_effect.is_empty();
         let advance_s = config.failover_time.saturating_mul(ADVANCE_FAILOVERS).as_secs().max(MIN_ADVANCE_S);
         (config.outage_budget < 100 && may_skip && is_frequent).then_some(OutageBudget {

@@ -48,7 +48,6 @@ use tokio::task::JoinHandle;
 pub use nemesis::{NemesisDriver, NoNemesis};
 pub use sink::{EventSink, MemorySink};
 pub use stop::Stop;
-pub use worker::completion;
 
 use worker::{Report, Worker, WorkerContext};
 

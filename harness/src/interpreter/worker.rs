@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use labrys_history::{Draft, Event, EventKind, Text, Value};
+use labrys_history::{Event, EventKind, Text, Value};
 use labrys_workloads::generator::{Invocation, Thread};
 use labrys_workloads::{Client, Op, Outcome};
 use tokio::sync::mpsc;
@@ -90,13 +90,12 @@ impl Worker {
         let process_number = process.number().unwrap_or(u64::MAX);
         let refused = self.open(process_number).await.err();
 
-        let invocation = Draft::new(process, EventKind::Invoke, op.f.clone(), op.value.clone());
-        let invocation = self.context.components.sink.record(invocation.with_key(op.key.clone()))?;
+        let invocation = self.context.components.sink.record(op.invocation(process))?;
         let outcome = match &refused {
             Some(error) => Outcome::Fail { error: error.clone() },
             None => self.invoke(&op).await,
         };
-        let completion = completion(&invocation, outcome).with_node(self.last_node());
+        let completion = outcome.completion(&invocation).with_node(self.last_node());
         let completion = self.context.components.sink.record(completion)?;
         if completion.kind == EventKind::Info {
             self.abandon();
@@ -185,15 +184,4 @@ pub(super) fn find_node<'a>(nodes: &'a [(Text, String)], named: &str) -> Option<
         let mut on_host = nodes.iter().filter(|(_, address)| host(address) == host(named));
         on_host.next().filter(|_| on_host.next().is_none())
     })
-}
-
-/// Builds the completion event. Its value is the result for `ok`, and the invocation's value otherwise.
-pub fn completion(invocation: &Event, outcome: Outcome) -> Draft {
-    let argument = || invocation.value.clone();
-    let (kind, value, error) = match outcome {
-        Outcome::Ok(value) => (EventKind::Ok, value, None),
-        Outcome::Fail { error } => (EventKind::Fail, argument(), Some(error)),
-        Outcome::Info { error } => (EventKind::Info, argument(), Some(error)),
-    };
-    Draft::completion(invocation, kind, value).with_error(error)
 }

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::node::all_options;
 use super::variables::{OPERATION_VARIABLES, Variables};
 use super::{LogPatterns, Role};
-use crate::config::{ConfigError, TestOptions, WORKLOADS};
+use crate::config::{ConfigError, TestOptions, WORKLOADS, is_path};
 
 /// A system under test. In command lines and files, `{name}` is a variable; see [`Variables`].
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -49,10 +49,14 @@ pub struct Description {
     #[serde(default)]
     pub roles: BTreeMap<String, Role>,
     /// The clients: a built-in protocol, or the command of a program.
+    #[serde(default)]
     pub client: ClientKind,
-    /// The workloads that the clients support.
+    /// The workloads that the clients support: names, or files relative to the description.
     #[serde(default = "register_only")]
     pub workloads: Vec<String>,
+    /// By workload, the model that states the system's promise, if that is not the workload's own.
+    #[serde(default)]
+    pub models: BTreeMap<String, String>,
     /// Files to write to the node's directory before its first start, by name.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
@@ -133,7 +137,7 @@ pub struct Versions {
 }
 
 /// The implementation of the clients.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(try_from = "toml::Value")]
 pub enum ClientKind {
     /// A built-in protocol.
@@ -145,6 +149,9 @@ pub enum ClientKind {
     },
     /// The command line of a client program.
     Program(Vec<String>),
+    /// No client. Only `--workload none` works.
+    #[default]
+    None,
 }
 
 /// `"PROTOCOL"`, `{ PROTOCOL = { SETTING = … } }`, or `["COMMAND", …]`.
@@ -343,7 +350,33 @@ impl Description {
         self.workloads.iter().map(String::as_str).chain(others).collect()
     }
 
+    /// Returns whether the clients can read and write registers.
+    pub fn supports_register(&self) -> bool {
+        self.workloads.iter().any(|name| name == labrys_workloads::register::NAME)
+    }
+
+    /// Makes the paths of workloads and models, which are relative to the description, start at `directory`.
+    pub fn anchor_paths(&mut self, directory: &Path) {
+        let names = self.workloads.iter_mut().chain(self.models.values_mut());
+        for path in names
+            .chain(&mut self.defaults.workload)
+            .chain(&mut self.defaults.model)
+            .filter(|name| is_path(name))
+        {
+            *path = directory.join(&path).to_string_lossy().into_owned();
+        }
+    }
+
     fn check(&self) -> Result<(), String> {
+        if let Some(name) = self
+            .models
+            .keys()
+            .find(|name| is_path(name) || !self.supported_workloads().contains(&name.as_str()))
+        {
+            return Err(format!(
+                "`models`: `{name}` is not a built-in workload that is listed in `workloads`"
+            ));
+        }
         if self.roles.is_empty() {
             self.check_node()?;
         }
@@ -383,7 +416,7 @@ impl Description {
             lists.into_iter().flat_map(|(field, lines)| lines.iter().map(move |line| (field, line)));
         let client = match &self.client {
             ClientKind::Program(line) => Some(("client", line)),
-            ClientKind::Protocol { .. } => None,
+            ClientKind::Protocol { .. } | ClientKind::None => None,
         };
         for (field, line) in given.chain(of_lists).chain(client) {
             if line.is_empty() {

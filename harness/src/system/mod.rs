@@ -36,7 +36,7 @@ use labrys_checker::transactions::consistency::Level;
 use labrys_nemesis::{Family, FaultKind};
 use labrys_testbed::Upload;
 
-use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, TestConfig};
+use crate::config::{ClockBy, ConfigError, InboundCut, NETNS, NO_WORKLOAD, TestConfig, is_path};
 
 pub use cluster::{Cluster, ClusterSignals, Readiness};
 pub use description::{
@@ -145,16 +145,7 @@ impl System {
             return Err(invalid("--nemesis", problem.to_owned()));
         }
         config.check_target_names(&self.description.groups(&config.node_names()))?;
-        let workloads = self.description.supported_workloads();
-        if !workloads.contains(&config.workload.as_str()) {
-            let problem = format!(
-                "`{}` does not support `{}`. Use {}",
-                self.name,
-                config.workload,
-                workloads.join(", ")
-            );
-            return Err(invalid("--workload", problem));
-        }
+        self.check_workload(&config.workload).map_err(|problem| invalid("--workload", problem))?;
         self.check_isolation_level(config).map_err(|problem| invalid("--consistency", problem))?;
         let unsupported = config.fault_kinds()?.into_iter().find(needs_commands);
         if let Some(kind) =
@@ -177,13 +168,26 @@ impl System {
         self.protocol.as_ref().map_or(Ok(()), |protocol| protocol.check(config))
     }
 
+    /// Refuses a workload whose operations the clients do not have. Those of a file are not known in advance.
+    pub fn check_workload(&self, workload: &str) -> Result<(), String> {
+        let (name, supported) = (&self.name, self.description.supported_workloads());
+        match &self.description.client {
+            _ if workload == NO_WORKLOAD => Ok(()),
+            ClientKind::None => Err(format!(
+                "`{name}` has no `client` in its description. Add one, or use --workload {NO_WORKLOAD}"
+            )),
+            _ if is_path(workload) || supported.contains(&workload) => Ok(()),
+            _ => Err(format!("`{name}` does not support `{workload}`. Use {}", supported.join(", "))),
+        }
+    }
+
     /// Refuses an isolation level that the description does not list. The client would run another level in its place, and the verdict
     /// would be about that one.
     fn check_isolation_level(&self, config: &TestConfig) -> Result<(), String> {
-        let workload = labrys_workloads::entry(&config.workload).map_err(|error| error.to_string())?;
         let requested = config.consistency_level();
-        let is_checked = DataModel::named(workload.model).is_some();
-        if workload.name == labrys_workloads::sessions::NAME || (!is_checked && requested == Level::default())
+        let is_checked = DataModel::named(config.checked_by()).is_some();
+        if config.workload == labrys_workloads::sessions::NAME
+            || (!is_checked && requested == Level::default())
         {
             return Ok(());
         }

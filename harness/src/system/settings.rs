@@ -5,8 +5,10 @@ use std::path::PathBuf;
 
 use labrys_checker::transactions::consistency::Level;
 use labrys_seed::Seed;
+use labrys_workloads::Op;
 
 use super::Description;
+use crate::workload::{Source, register_probe};
 
 /// The mechanism for clock faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +57,10 @@ pub struct ClusterSettings {
     pub has_uploaded_files: bool,
     /// Set if the cluster is attached.
     pub running: Option<AttachedCluster>,
+    /// An unrecorded operation that a ready node answers. Without one, accepting a connection is enough.
+    pub probe: Option<Op>,
+    /// Whether the workload is a file, to whose model a client's missing result is nil.
+    pub has_own_workload: bool,
 }
 
 impl ClusterSettings {
@@ -74,7 +80,16 @@ impl ClusterSettings {
             clients_log: PathBuf::from("/dev/null"),
             has_uploaded_files: false,
             running: None,
+            probe: Some(register_probe()),
+            has_own_workload: false,
         }
+    }
+
+    /// Returns these settings for the clients of `workload`.
+    pub fn for_workload(self, workload: &Source, description: &Description) -> ClusterSettings {
+        let (probe, has_own_workload) =
+            (workload.probe(description.supports_register()), matches!(workload, Source::Program(_)));
+        ClusterSettings { probe, has_own_workload, ..self }
     }
 
     /// Returns a node's client port.

@@ -74,6 +74,11 @@ impl Role {
         matches!(self, Role::Value | Role::Result | Role::Expected | Role::New)
     }
 
+    /// Returns whether the role belongs to a particular function, such as `cas` or `transfer`.
+    pub(super) fn is_of_built_in_models(self) -> bool {
+        matches!(self, Role::Expected | Role::New | Role::From | Role::To | Role::Amount | Role::Found)
+    }
+
     pub(super) fn is_time(self) -> bool {
         matches!(self, Role::Time | Role::Start | Role::End | Role::Duration)
     }

@@ -50,6 +50,10 @@ impl Interpreter {
         event.extra.extend(record.take(Role::Node).map(|node| (NODE.into(), node)));
         event.extra.extend(std::mem::take(&mut record.extra).into_iter().chain(kept.iter().cloned()));
         let content = if is_operation {
+            // The position of a whole operation in its file says nothing about real time.
+            event.extra.extend(
+                record.take(Role::Index).filter(|_| options.literal).map(|index| ("index".into(), index)),
+            );
             let Some((start, end)) = self.interval(&mut record)? else { return Ok(None) };
             let has_result = result.as_ref().is_some_and(|result| !result.is_nil());
             if end.is_none() && event.kind == Some(EventKind::Ok) && (states_outcome || has_result) {
@@ -57,7 +61,13 @@ impl Interpreter {
                     "expected the `end` of this operation, because it has a result or succeeded".to_owned()
                 );
             }
-            Content::Operation(operation(event, argument, result, start, end)?)
+            // A read may have its result in `value`.
+            Content::Operation(if options.literal && (result.is_some() || !only_returns(&f)) {
+                event.value = result.unwrap_or_default();
+                Interval { argument: argument.unwrap_or_default(), completion: event, start, end }
+            } else {
+                operation(event, argument, result, start, end)?
+            })
         } else {
             event.index = record.take(Role::Index).map(|index| index_of(&index)).transpose()?.flatten();
             event.time = record.take_time(Role::Time)?.map(|(time, _)| time);
@@ -184,13 +194,18 @@ impl Interpreter {
         };
         let is_code = |status: &Value| status.as_text().and_then(EventKind::named).is_none();
         let reason = error.or_else(|| failed_status.filter(|status| is_code(status)).cloned());
-        Ok(Some((outcome, if outcome.is_observation() { Some(outcome.name().into()) } else { reason })))
+        Ok(Some((
+            outcome,
+            if outcome.is_observation() && !(options.literal && reason.is_some()) {
+                Some(outcome.name().into())
+            } else {
+                reason
+            },
+        )))
     }
 
     /// Returns the start and the end, which is `None` if the operation never ended. Returns `None` if a unit is missing.
     fn interval(&mut self, record: &mut Record) -> Result<Option<(Time, Option<Time>)>, String> {
-        // The position of a whole operation in its file says nothing about real time.
-        record.take(Role::Index);
         if record.get(Role::End) == Some(&Value::Int(i64::MAX)) {
             record.take(Role::End);
         }

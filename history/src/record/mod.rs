@@ -151,8 +151,11 @@ impl Interpreter {
         let binding = match Field::named(mapped.map_or(default, String::as_str)) {
             _ if is_ignored => Binding::Ignored,
             _ if options.fields.keys().chain(&options.ignore_fields).any(is_inside) => Binding::Nested,
+            Some(field) if options.literal && mapped.is_none() && field.role.is_of_built_in_models() => {
+                Binding::Unknown
+            }
             Some(field) => Binding::Standard(field),
-            None if options.ignores(name) => Binding::Ignored,
+            None if options.accepts(name) => Binding::Ignored,
             None => Binding::Unknown,
         };
         self.bindings.insert(name.clone(), binding);

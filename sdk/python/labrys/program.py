@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 PROTOCOL = 1
 
 
-class FrozenList(tuple):
+class FrozenList(tuple):  # type: ignore[type-arg]
     """A JSON array. It is a tuple, so it can be part of a state, but it also equals a list of the same elements."""
 
     __slots__ = ()
@@ -37,7 +37,7 @@ class FrozenList(tuple):
         return repr(list(self))
 
 
-class FrozenDict(dict):
+class FrozenDict(dict):  # type: ignore[type-arg]
     """An immutable, hashable dict. `FrozenDict({**old, key: value})` is a copy with one entry changed."""
 
     __slots__ = ()
@@ -48,7 +48,7 @@ class FrozenDict(dict):
     def _refuse(self, *_: Any, **__: Any) -> NoReturn:
         raise TypeError("this dict is immutable; change a copy")
 
-    __setitem__ = __delitem__ = __ior__ = clear = pop = popitem = setdefault = update = _refuse  # type: ignore[assignment]
+    __setitem__ = __delitem__ = __ior__ = clear = pop = popitem = setdefault = update = _refuse
 
 
 def _freeze(value: Any) -> Any:
@@ -82,6 +82,7 @@ class Op:
     process: int | str
     start: float
     end: float
+    _order: tuple[float, float]
 
     def __init__(self, record: dict[str, Any]) -> None:
         get, outcome = record.get, record["outcome"]
@@ -157,6 +158,14 @@ def _yielded(name: str, result: Any) -> Any:
     return result
 
 
+def _operation(op: Any) -> dict[str, Any]:
+    """Converts an operation that a workload yields. Its other entries are further fields."""
+    if not isinstance(op, dict) or not isinstance(op.get("f"), str):
+        raise _Misuse(f'an operation is a dict such as {{"f": "read", "key": 1}}, not {op!r}')
+    fields = {name: value for name, value in op.items() if name not in ("f", "key", "value")}
+    return {"f": op["f"], "key": op.get("key"), "value": op.get("value"), "fields": fields}
+
+
 class _Host:
     """Each public method answers the request of the same name."""
 
@@ -167,7 +176,6 @@ class _Host:
         self.states: list[Any] = []
         self.handles: dict[Any, int] = {}
         self.sources: dict[tuple[str, int], Iterator[Any]] = {}
-        self.seed = 0
         # The arguments of the call in progress, for error messages.
         self.op: Op | None = None
         self.state: int | None = None
@@ -181,8 +189,10 @@ class _Host:
             if "initial" not in self.file:
                 raise _Misuse("it defines `step`, but not the state `initial`")
             self._handle(self.file["initial"])
-        answer = {"provides": [name for name in ("step", "check", "generate") if name in self.file]}
-        answer.update((name, self.file[name]) for name in ("include", "model", "ready") if name in self.file)
+        answer: dict[str, Any] = {"provides": [name for name in ("step", "check", "generate") if name in self.file]}
+        answer.update((name, self.file[name]) for name in ("include", "model") if name in self.file)
+        if "ready" in self.file:
+            answer["ready"] = _operation(self.file["ready"])
         return answer
 
     def _handle(self, state: Any) -> int:
@@ -251,18 +261,21 @@ class _Host:
             op = self.sources[phase, client].send(previous)  # type: ignore[attr-defined]
         except StopIteration:
             return {}
-        if not isinstance(op, dict) or "f" not in op:
-            raise _Misuse(f'an operation is a dict such as {{"f": "read", "key": 1}}, not {op!r}')
-        return {"operation": op}
+        self.op = None
+        return {"wait_ms": round(op * 1000)} if type(op) in (int, float) and op >= 0 else {"operation": _operation(op)}
 
     def _source(self, phase: str, client: int, seed: int) -> Iterator[Any]:
+        ops = self.file.get(phase, [])
         if phase == "main":
             from random import Random
 
             ops = _yielded("generate", self.file["generate"](Random(seed), client))
+        elif callable(ops) and ops.__code__.co_argcount > 0:
+            ops = _yielded(phase, ops(client))
+        elif client > 0:
+            ops = []
         else:
-            ops = self.file.get(phase, [])
-            ops = _yielded(phase, ops()) if callable(ops) else ops
+            ops = _yielded(phase, ops() if callable(ops) else ops)
         return ops if type(ops) is GeneratorType else (op for op in ops)
 
     def _error(self, error: BaseException) -> dict[str, Any]:
@@ -297,7 +310,7 @@ def serve(path: str) -> None:
 
     replies = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # Output of child processes and C libraries must not reach the protocol.
-    sys.stdout = _NoOutput()  # type: ignore[assignment]
+    sys.stdout = _NoOutput()
     sys.path.append(os.path.dirname(os.path.abspath(path)))
     sys.modules["labrys.program"] = sys.modules[__name__]
     if not getattr(PathFinder.find_spec("labrys"), "origin", None):

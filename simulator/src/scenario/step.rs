@@ -161,7 +161,7 @@ fn operation(words: &[&str]) -> Result<Op, String> {
             ));
         }
     };
-    Ok(Op { f: f.into(), key: Some(Value::from(*key)), value })
+    Ok(Op::new(f, value).on_key(Value::from(*key)))
 }
 
 #[cfg(test)]
@@ -177,7 +177,7 @@ mod tests {
         assert_eq!(Step::parse("drift n1 -20%", 3), Ok(Step::Drift(0, -20)));
         assert_eq!(Step::parse("pause n1 in its next step", 3), Ok(Step::PauseMidway(0)));
         assert_eq!(Step::parse("remove n3 at n1", 3), Ok(Step::Remove { member: 2, leader: 0 }));
-        let op = Op { f: "write".into(), key: Some(Value::from("x")), value: Value::Int(1) };
+        let op = Op::new("write", Value::Int(1)).on_key(Value::from("x"));
         assert_eq!(Step::parse("client c1 at n2: write x 1", 3), Ok(Step::Client { client: 0, node: 1, op }));
         let refused = |line: &str| Step::parse(line, 3).unwrap_err();
         assert!(refused("kill n4").contains("n1 to n3"));

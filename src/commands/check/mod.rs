@@ -80,6 +80,7 @@ fn is_among(page: &Path, files: &[PathBuf]) -> bool {
 }
 
 fn check_all(arguments: &Arguments, pipeline: &mut Pipeline<'_>) -> Outcome {
+    arguments.load_model().map_err(Failure::usage)?;
     let found = files::find(&arguments.paths).map_err(Failure::usage)?;
     let paths: Vec<PathBuf> = found.iter().map(|file| file.path.clone()).collect();
     let histories: Vec<&[PathBuf]> =
@@ -243,7 +244,7 @@ fn check(paths: &[PathBuf], arguments: &Arguments, shows_warnings: bool) -> Resu
         linearization: arguments.linearization,
         ..Context::default()
     };
-    let mut verdict = spec::check(&read.history, &spec, &context)
+    let mut verdict = spec::check_with(&read.history, &spec, arguments.own_checkers(), &context)
         .with_context(|| name_of(paths))
         .map_err(Failure::usage)?;
     verdict.set_files(&files_argument(paths));
@@ -279,7 +280,7 @@ fn read(paths: &[PathBuf], spec: &CheckSpec) -> Result<ReadReport, Failure> {
     match receiver.recv_timeout(time_limit(spec).max(MIN_READING_TIME)) {
         Ok(Ok(read)) => Ok(read),
         Ok(Err(error @ ReadError::TooLarge { .. })) => Err(unknown(error.into())),
-        Ok(Err(error)) => Err(Failure::usage(error)),
+        Ok(Err(error)) => Err(Failure::usage(with_model_hint(error))),
         Err(mpsc::RecvTimeoutError::Timeout) => Err(unknown(anyhow!(
             "{}: the time limit ran out while reading it. Raise --check-time-limit",
             name_of(paths)
@@ -287,6 +288,22 @@ fn read(paths: &[PathBuf], spec: &CheckSpec) -> Result<ReadReport, Failure> {
         Err(mpsc::RecvTimeoutError::Disconnected) => {
             Err(anyhow!("{}: the reader failed. Please report this bug with the file", name_of(paths)).into())
         }
+    }
+}
+
+/// If the reader proposes to ignore fields that a built-in model reads, names that model.
+fn with_model_hint(error: ReadError) -> anyhow::Error {
+    let message = error.to_string();
+    let fields = message.split("--ignore-field ").skip(1).filter_map(|rest| rest.split_whitespace().next());
+    let known = fields.map(|field| field.trim_matches('\'')).find_map(|field| {
+        let models: Vec<&str> = spec::models_with_field(field).collect();
+        (!models.is_empty()).then(|| (field, models.join(" or --model ")))
+    });
+    match known {
+        Some((field, models)) => anyhow!(
+            "{message}\nTo check `{field}` instead of ignoring it, add --model {models}. See docs/models.md"
+        ),
+        None => error.into(),
     }
 }
 

@@ -1,17 +1,21 @@
 //! The options of `labrys check`, and the specification that they give.
 
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use labrys_checker::Checker;
 use labrys_checker::models::MODELS;
 use labrys_checker::spec::{self, CheckSpec, Compare, NilRead};
 use labrys_checker::specifications::SPECIFICATIONS;
 use labrys_checker::transactions::DataModel;
 use labrys_checker::transactions::consistency::{LEVELS, LevelRow};
 use labrys_checker::transactions::sessions::Guarantee;
+use labrys_harness::config::unknown_name;
 use labrys_history::{FUNCTIONS, Format, Outcome, Value, field_names, read_value};
+use labrys_programs::{Model, ProgramError};
 
 use crate::commands::format_named;
 use crate::commands::reading::Reading;
@@ -22,6 +26,7 @@ Examples:
   labrys check history.edn                                    detect the model from the operations
   labrys check labrys-runs/latest                             check a run again, as it was checked
   labrys check store/ --model cas-register --initial 0        check every history below a directory
+  labrys check history.jsonl --model versioned.py             use your own model
   labrys check transactions.edn --consistency snapshot-isolation
   labrys check log.csv --field t0=start --ignore-field trace --outcome conflict=fail
 
@@ -87,9 +92,12 @@ pub struct Arguments {
     /// Histories, directories of histories or of runs, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     pub paths: Vec<PathBuf>,
-    /// Model that defines the correct results; --help lists them [default: detected from the operations]
-    #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(spec::model_names()), hide_possible_values = true)]
+    /// Model that defines the correct results; --help lists them. Or a file with your own model or checker, see docs/models.md
+    /// [default: detected from the operations]
+    #[arg(long, value_name = "NAME|FILE", value_parser = model)]
     pub model: Option<String>,
+    #[arg(skip)]
+    loaded: OnceLock<Model>,
     /// State before the first operation, in EDN: nil, 0, "text", {:x 0} by key, @FILE with such a value, or `unknown` for any state
     /// that explains the results [default: nil; the verdict is unknown if the results suggest another]
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true, value_parser = initial)]
@@ -160,11 +168,25 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    /// Runs the program that `--model` names, if any. The model in a run's stored specification is never loaded: it is untrusted.
+    pub fn load_model(&self) -> Result<(), ProgramError> {
+        if let Some(model) = self.model.as_deref().map(Model::load).transpose()? {
+            self.loaded.get_or_init(|| model);
+        }
+        Ok(())
+    }
+
+    /// Returns the checkers of the program that was loaded.
+    pub fn own_checkers(&self) -> &[Arc<dyn Checker>] {
+        self.loaded.get().map_or(&[], |model| &model.checkers)
+    }
+
     /// Returns `stored`, the specification of a run or an empty one, overridden by these options.
     pub fn spec(&self, stored: CheckSpec) -> CheckSpec {
-        let is_same_model = self.model.is_none() || self.model == stored.model;
+        let model = self.loaded.get().map(|model| model.name.clone());
+        let is_same_model = model.is_none() || model == stored.model;
         let mut spec = CheckSpec {
-            model: self.model.clone().or(stored.model),
+            model: model.or(stored.model),
             initial: self.initial.clone().or(stored.initial),
             consistency: self.consistency.clone().or(stored.consistency.filter(|_| is_same_model)),
             assume: self.assume.clone().or(stored.assume),
@@ -182,12 +204,27 @@ impl Arguments {
         limits.max_recovery_ms = self.max_recovery.or(limits.max_recovery_ms);
         limits.min_success_percent = self.min_success_percent.or(limits.min_success_percent);
         spec.read.format = self.format.or(spec.read.format);
+        spec.read.model_fields = spec.model.as_deref().map_or(&[], spec::fields_of);
+        spec.read.literal = !self.own_checkers().is_empty();
+        spec.read.keep_fields |= spec.read.literal;
         self.reading.apply(&mut spec.read);
         spec
     }
 }
 
 const DEFAULT_TIME_LIMIT_MS: u64 = 60_000;
+
+fn model(name: &str) -> Result<String, String> {
+    let known: Vec<&str> = spec::model_names().collect();
+    if spec::is_path(name) || known.contains(&name) {
+        return Ok(name.to_owned());
+    }
+    Err(if std::path::Path::new(name).is_file() {
+        format!("for the file, write ./{name}")
+    } else {
+        unknown_name("model", name, &known)
+    })
+}
 
 /// Parses a duration, rounded up to milliseconds.
 fn milliseconds(text: &str) -> Result<u64, humantime::DurationError> {

@@ -43,7 +43,7 @@ fn library_errors_map_to_the_documented_outcomes() {
         match error_outcome(&failed(*error)) {
             Outcome::Fail { error } => assert!(*definite && error == expected, "{name}: {error}"),
             Outcome::Info { error } => assert!(!definite && error == expected, "{name}: {error}"),
-            Outcome::Ok(value) => panic!("{name}: {value}"),
+            other => panic!("{name}: {other}"),
         }
     }
     let of_this_client = [

@@ -10,6 +10,8 @@ use labrys_history::Value;
 
 use crate::additions::{Addition, DEQUEUE};
 use crate::bank::{self, BankOp};
+use crate::conditional::{ETAG, IF_MATCH};
+use crate::kafka::{FETCH, PRODUCE};
 use crate::lease::{self, LEASE_UNKNOWN, LeaseOp};
 use crate::lock::{HELD, LockOp, NOT_HOLDER};
 use crate::register::{PRECONDITION_FAILED, RegisterOp};
@@ -66,6 +68,14 @@ impl InMemory {
         let mut state = self.lock();
         if let Some(steps) = steps_of(op) {
             return state.transact(steps);
+        }
+        let if_match = op.fields.iter().find(|(name, _)| **name == *IF_MATCH).map(|(_, etag)| etag);
+        match (&*op.f, if_match) {
+            ("get", _) => return with_etag(state.read(&op.key)),
+            ("create", _) => return state.write_if(op, &Value::Nil),
+            ("put", Some(etag)) => return state.write_if(op, etag),
+            (PRODUCE | FETCH, _) => return Outcome::Ok(state.apply_to_log(op)),
+            _ => {}
         }
         if let Some(lease_op) = LeaseOp::parse(op) {
             return state.apply_to_lease(op, lease_op);
@@ -184,6 +194,29 @@ impl State {
         Outcome::Ok(watch::delivered(known, later.map(|value| (value.clone(), Value::Nil))))
     }
 
+    fn write_if(&mut self, op: &Op, etag: &Value) -> Outcome {
+        if self.current(&op.key) != *etag && self.breakage != Breakage::SetsWithoutComparing {
+            return Outcome::Fail { error: Value::keyword(PRECONDITION_FAILED) };
+        }
+        self.write(&op.key, op.value.clone());
+        with_etag(op.value.clone())
+    }
+
+    fn apply_to_log(&mut self, op: &Op) -> Value {
+        let log = self.read(&op.key);
+        let records = (0..).zip(log.as_sequence().unwrap_or_default());
+        if *op.f == *PRODUCE {
+            self.write(&op.key, with_element(&log, op.value.clone()));
+            return Value::Int(records.last().map_or(0, |(offset, _)| offset + 1));
+        }
+        let records = records.filter(|(offset, _)| Some(*offset) >= op.value.as_int());
+        Value::vector(
+            records
+                .map(|(offset, value)| Value::vector(vec![Value::Int(offset), value.clone()]))
+                .collect::<Vec<_>>(),
+        )
+    }
+
     fn current(&self, key: &Option<Value>) -> Value {
         self.registers.get(key).map_or(Value::Nil, |(now, _)| now.clone())
     }
@@ -291,6 +324,11 @@ impl State {
         }
         Outcome::Ok(completed(steps, seen))
     }
+}
+
+/// Values are unique, so each is its own ETag.
+fn with_etag(value: Value) -> Outcome {
+    Outcome::WithFields(Box::new(Outcome::Ok(value.clone())), vec![(ETAG.into(), value)])
 }
 
 /// Returns `list` with `element` appended. Nil counts as an empty list.

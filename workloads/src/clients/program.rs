@@ -9,6 +9,8 @@
 //! process. A program that times out is reused only after its late reply, which is discarded; it is killed ten seconds after the
 //! timeout. `docs/clients.md` is the guide for authors.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -55,6 +57,10 @@ pub struct Programs {
     log_file: PathBuf,
     /// Per node: the idle programs, and a semaphore with [`MAX_STARTING`] permits.
     pools: Vec<(Idle, Arc<Semaphore>)>,
+    /// Additional environment variables.
+    pub environment: Vec<(&'static str, OsString)>,
+    /// Whether an `ok` without a value stands for the operation's argument, as the built-in workloads expect. Otherwise it is nil.
+    pub echoes_arguments: bool,
 }
 
 type Idle = watch::Sender<Vec<Running>>;
@@ -81,6 +87,8 @@ struct Request<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a Value>,
     value: &'a Value,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    fields: BTreeMap<&'a str, &'a Value>,
     timeout_ms: u64,
 }
 
@@ -92,11 +100,12 @@ struct Completion {
     id: Option<u64>,
     #[serde(rename = "type")]
     kind: CompletionKind,
-    /// The result of an `ok`. Defaults to the operation's argument.
+    /// The result of an `ok`; see [`Programs::echoes_arguments`].
     value: Option<Value>,
     error: Option<Value>,
     /// See [`Client::last_node`].
     node: Option<String>,
+    fields: Option<BTreeMap<String, Value>>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -111,7 +120,14 @@ impl Programs {
     /// Creates a factory with one command per node. The programs' stderr is appended to `log_file`.
     pub fn new(commands: Vec<ProgramCommand>, directory: PathBuf, log_file: PathBuf) -> Programs {
         let pool = |_| (Idle::default(), Arc::new(Semaphore::new(MAX_STARTING)));
-        Programs { pools: commands.iter().map(pool).collect(), commands, directory, log_file }
+        Programs {
+            pools: commands.iter().map(pool).collect(),
+            commands,
+            directory,
+            log_file,
+            environment: Vec::new(),
+            echoes_arguments: true,
+        }
     }
 
     /// Returns an idle program or starts a new one, whichever is possible first.
@@ -141,7 +157,11 @@ impl Programs {
         let mut words = self.commands[node].command.iter();
         let program = words.next().ok_or(std::io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
-        command.args(words).current_dir(&self.directory).kill_on_drop(true);
+        command
+            .args(words)
+            .envs(self.environment.iter().cloned())
+            .current_dir(&self.directory)
+            .kill_on_drop(true);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
         let (starting, started) = oneshot::channel();
         tokio::spawn(async move {
@@ -170,6 +190,7 @@ impl ClientFactory for Programs {
             running: Some(running),
             idle: self.pools[node].0.clone(),
             last_node: None,
+            echoes_arguments: self.echoes_arguments,
         }))
     }
 }
@@ -180,6 +201,7 @@ struct ProgramClient {
     running: Option<Running>,
     idle: Idle,
     last_node: Option<String>,
+    echoes_arguments: bool,
 }
 
 impl Drop for ProgramClient {
@@ -218,6 +240,7 @@ impl Client for ProgramClient {
             f: &op.f,
             key: op.key.as_ref(),
             value: &op.value,
+            fields: op.fields.iter().map(|(name, value)| (&**name, value)).collect(),
             timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
         };
         let mut line = match serde_json::to_vec(&request) {
@@ -235,7 +258,7 @@ impl Client for ProgramClient {
             Ok((running, Ok(mut answer))) => {
                 self.running = Some(running);
                 self.last_node = answer.node.take();
-                outcome_of(op, answer)
+                outcome_of(answer, self.echoes_arguments.then_some(&op.value))
             }
             // The program may have sent the operation before it failed.
             Ok((_, Err(problem))) => Outcome::Info { error: error("client-failed", &problem) },
@@ -292,12 +315,19 @@ async fn describe_exit(running: &mut Running, otherwise: &str) -> String {
     }
 }
 
-fn outcome_of(op: &Op, answer: Completion) -> Outcome {
+fn outcome_of(answer: Completion, default: Option<&Value>) -> Outcome {
     let error = answer.error.unwrap_or(Value::Nil);
-    match answer.kind {
-        CompletionKind::Ok => Outcome::Ok(answer.value.unwrap_or_else(|| op.value.clone())),
+    let outcome = match answer.kind {
+        CompletionKind::Ok => Outcome::Ok(answer.value.or_else(|| default.cloned()).unwrap_or_default()),
         CompletionKind::Fail => Outcome::Fail { error },
         CompletionKind::Info => Outcome::Info { error },
+    };
+    match answer.fields.filter(|fields| !fields.is_empty()) {
+        Some(fields) => Outcome::WithFields(
+            Box::new(outcome),
+            fields.into_iter().map(|(name, value)| (name.into(), value)).collect(),
+        ),
+        None => outcome,
     }
 }
 

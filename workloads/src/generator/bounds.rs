@@ -112,3 +112,28 @@ impl Bound for UntilOk {
         self.done |= self.in_flight.remove(&event.process) && event.kind == EventKind::Ok;
     }
 }
+
+pub(super) struct Inspect<F> {
+    pub observe: F,
+    pub in_flight: usize,
+}
+
+impl<F: FnMut(&Event) + Send> Bound for Inspect<F> {
+    fn peek(&mut self, context: &Context<'_>, inner: &mut impl Generator) -> Peek {
+        match inner.peek(context) {
+            Peek::Exhausted if self.in_flight > 0 => Peek::Pending,
+            answer => answer,
+        }
+    }
+
+    fn taken(&mut self, _: &Context<'_>, _: &Invocation) {
+        self.in_flight += 1;
+    }
+
+    fn completed(&mut self, event: &Event) {
+        if event.process.is_client() {
+            self.in_flight = self.in_flight.saturating_sub(1);
+            (self.observe)(event);
+        }
+    }
+}

@@ -24,6 +24,7 @@ mod independent;
 mod operations;
 mod order;
 mod pace;
+mod sequence;
 mod threads;
 
 use std::time::Duration;
@@ -37,6 +38,7 @@ pub use independent::concurrent_keys;
 pub(crate) use operations::{assign, when_free};
 pub use operations::{from_fn, from_iter, repeat};
 pub use order::{cycle, phases};
+pub use sequence::{Next, in_sequence};
 pub use threads::{clients, each_thread, nemesis, reserve};
 
 use self::bounds::Bounded;
@@ -132,6 +134,12 @@ pub trait GeneratorExt: Generator + Sized + 'static {
     /// Spaces operations as a Poisson process with a mean gap of `mean` across all threads. The first operation is delayed too.
     fn stagger(self, mean: Duration, seed: Seed) -> impl Generator + 'static {
         Bounded(self, pace::Stagger::new(mean, seed))
+    }
+
+    /// Calls `observe` with each completion of a client. Ends only after the last one, so that none is missed. No other generator
+    /// may use the client threads meanwhile.
+    fn inspect(self, observe: impl FnMut(&Event) + Send + 'static) -> impl Generator + 'static {
+        Bounded(self, bounds::Inspect { observe, in_flight: 0 })
     }
 
     /// Restricts the generator to the threads for which `belongs` returns `true`.

@@ -25,7 +25,7 @@ use rand::Rng as _;
 
 use super::{Workload, WorkloadOptions, final_phase};
 use crate::Op;
-use crate::generator::{GeneratorExt, from_fn, from_iter, mix_weighted, repeat};
+use crate::generator::{BoxGenerator, GeneratorExt, from_fn, from_iter, mix_weighted, repeat};
 
 pub(crate) const SET: &str = "set";
 pub(crate) const COUNTER: &str = "counter";
@@ -57,42 +57,61 @@ impl Addition {
     }
 }
 
+pub(crate) fn read_set() -> Op {
+    Op::new("read", Value::vector(Vec::<Value>::new()))
+}
+
+pub(crate) fn read_counter() -> Op {
+    Op::new("read", Value::Int(0))
+}
+
+pub(crate) fn dequeue() -> Op {
+    Op::new(DEQUEUE, Value::Nil)
+}
+
+pub(crate) fn generate() -> Op {
+    Op::new("generate", Value::Nil)
+}
+
+pub(crate) fn add(number: i64) -> Op {
+    Op::new("add", Value::Int(number))
+}
+
+/// Always by 1: with mixed amounts, explaining a total is a subset-sum problem.
+pub(crate) fn increment(_: i64) -> Op {
+    Op::new("increment", Value::Int(1))
+}
+
+pub(crate) fn enqueue(number: i64) -> Op {
+    Op::new("enqueue", Value::Int(number))
+}
+
 pub(crate) fn set(options: &WorkloadOptions) -> Workload {
-    let read = Op::new("read", Value::vector(Vec::<Value>::new()));
-    build(SET, (1, read), |number| Op::new("add", Value::Int(number)), options)
+    options.per_key_workload(SET, |_, seed| mix(seed, (1, read_set()), add), |_| read_set())
 }
 
 pub(crate) fn counter(options: &WorkloadOptions) -> Workload {
-    // Always increment by 1: with mixed amounts, explaining a total is a subset-sum problem.
-    build(COUNTER, (1, Op::new("read", Value::Int(0))), |_| Op::new("increment", Value::Int(1)), options)
+    options.per_key_workload(COUNTER, |_, seed| mix(seed, (1, read_counter()), increment), |_| read_counter())
 }
 
 pub(crate) fn queue(options: &WorkloadOptions) -> Workload {
-    let take = Op::new(DEQUEUE, Value::Nil);
-    build(QUEUE, (2, take), |number| Op::new("enqueue", Value::Int(number)), options)
+    options.per_key_workload(QUEUE, |_, seed| mix(seed, (2, dequeue()), enqueue), |_| dequeue())
 }
 
 pub(crate) fn ids(options: &WorkloadOptions) -> Workload {
-    let generate = || Op::new("generate", Value::Nil);
     let count = i64::try_from(options.key_count).unwrap_or(i64::MAX);
     let generator =
         from_fn(options.seed.fork(IDS), move |rng| generate().on_key(Value::Int(rng.random_range(0..count))));
     let used = Arc::new(AtomicI64::new(count));
-    let last = final_phase(used, move |_| generate());
+    let last = final_phase(used, |_| generate());
     Workload { generator: options.paced(generator), final_generator: Some(last) }
 }
 
-/// Builds a workload in which `share` out of three operations are `read`. `addition` returns the n-th addition to a key.
-fn build(
-    name: &str,
-    (share, read): (u32, Op),
-    addition: fn(i64) -> Op,
-    options: &WorkloadOptions,
-) -> Workload {
-    let last = read.clone();
-    let operations = move |_: &Value, seed: Seed| {
-        let additions = from_iter((1..).map(addition)).boxed();
-        mix_weighted(seed, vec![(share, repeat(read.clone()).boxed()), (3 - share, additions)]).boxed()
-    };
-    options.per_key_workload(name, operations, move |_| last.clone())
+/// Returns the operations on one key, of which `share` out of three are `read`. `addition` returns the n-th addition.
+pub(crate) fn mix(seed: Seed, (share, read): (u32, Op), addition: fn(i64) -> Op) -> BoxGenerator {
+    mix_weighted(
+        seed,
+        vec![(share, repeat(read).boxed()), (3 - share, from_iter((1..).map(addition)).boxed())],
+    )
+    .boxed()
 }

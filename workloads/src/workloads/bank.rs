@@ -58,10 +58,14 @@ pub fn balances(initial: Vec<(Value, Value)>, deltas: Vec<Value>) -> Value {
     Value::map(now.collect::<Vec<(Value, Value)>>())
 }
 
+/// Returns a read of all accounts, each of which starts with `balance`.
+pub(crate) fn read(balance: i64) -> Op {
+    Op::new("read", Value::map(ACCOUNTS.map(|account| (Value::from(account), Value::Int(balance))).to_vec()))
+}
+
 pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     let balance = i64::try_from(options.ops_per_key).unwrap_or(i64::MAX).saturating_mul(MAX_AMOUNT);
-    let initial = ACCOUNTS.map(|account| (Value::from(account), Value::Int(balance)));
-    let read = Op::new("read", Value::map(initial.to_vec()));
+    let read = read(balance);
     let last = read.clone();
     let operations = move |_: &Value, seed: Seed| {
         let transfers = from_fn(seed.fork("transfers"), transfer).boxed();

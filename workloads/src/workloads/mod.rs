@@ -3,6 +3,9 @@
 
 pub mod additions;
 pub mod bank;
+pub(crate) mod conditional;
+mod eventual;
+pub(crate) mod kafka;
 pub mod lease;
 pub mod lock;
 pub mod register;
@@ -33,6 +36,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: register::NAME,
         weight: 3,
         build: register::build,
+        weaker: None,
+        probe: |key| register::read().on_key(key),
     },
     WorkloadEntry {
         name: lease::NAME,
@@ -41,6 +46,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: lease::NAME,
         weight: 2,
         build: lease::build,
+        weaker: None,
+        probe: |key| register::read().on_key(key),
     },
     WorkloadEntry {
         name: transactions::LIST_APPEND,
@@ -50,6 +57,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         // A list preserves a lost or duplicated write forever; in a register, the next write hides it.
         weight: 6,
         build: transactions::list_append,
+        weaker: None,
+        probe: |key| transactions::transaction(&[transactions::Step::read(key)]),
     },
     WorkloadEntry {
         name: transactions::RW_REGISTER,
@@ -58,6 +67,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: transactions::RW_REGISTER,
         weight: 1,
         build: transactions::rw_register,
+        weaker: None,
+        probe: |key| transactions::transaction(&[transactions::Step::read(key)]),
     },
     WorkloadEntry {
         name: lock::NAME,
@@ -66,6 +77,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: lock::NAME,
         weight: 2,
         build: lock::build,
+        weaker: None,
+        probe: |key| register::read().on_key(key),
     },
     WorkloadEntry {
         name: watch::NAME,
@@ -74,6 +87,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: watch::NAME,
         weight: 2,
         build: watch::build,
+        weaker: None,
+        probe: |key| Op::new("poll", Value::Nil).on_key(key),
     },
     WorkloadEntry {
         name: additions::SET,
@@ -82,6 +97,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: additions::SET,
         weight: 1,
         build: additions::set,
+        weaker: Some(("set-full", eventual::set)),
+        probe: |key| additions::read_set().on_key(key),
     },
     WorkloadEntry {
         name: additions::COUNTER,
@@ -90,6 +107,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: additions::COUNTER,
         weight: 1,
         build: additions::counter,
+        weaker: Some(("eventual-counter", eventual::counter)),
+        probe: |key| additions::read_counter().on_key(key),
     },
     WorkloadEntry {
         name: bank::NAME,
@@ -98,6 +117,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: bank::NAME,
         weight: 1,
         build: bank::build,
+        weaker: None,
+        probe: |key| bank::read(0).on_key(key),
     },
     WorkloadEntry {
         name: additions::QUEUE,
@@ -107,6 +128,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         // With more weighted workloads, ten runs would no longer cover every workload of weight 2 or more.
         weight: 0,
         build: additions::queue,
+        weaker: Some(("total-queue", eventual::queue)),
+        probe: |key| additions::dequeue().on_key(key),
     },
     WorkloadEntry {
         name: sessions::NAME,
@@ -115,6 +138,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: register::NAME,
         weight: 0,
         build: sessions::build,
+        weaker: None,
+        probe: |key| register::read().on_key(key),
     },
     WorkloadEntry {
         name: additions::IDS,
@@ -123,6 +148,8 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: additions::IDS,
         weight: 0,
         build: additions::ids,
+        weaker: None,
+        probe: |key| additions::generate().on_key(key),
     },
     WorkloadEntry {
         name: write_skew::NAME,
@@ -131,6 +158,28 @@ pub const WORKLOADS: &[WorkloadEntry] = &[
         clients: write_skew::NAME,
         weight: 0,
         build: write_skew::build,
+        weaker: None,
+        probe: |key| write_skew::insertion(1).on_key(key),
+    },
+    WorkloadEntry {
+        name: kafka::NAME,
+        summary: "records appended to logs and fetched by offset; none may be lost, skipped or duplicated",
+        model: "kafka",
+        clients: kafka::NAME,
+        weight: 1,
+        build: kafka::build,
+        weaker: None,
+        probe: |key| kafka::fetch(0).on_key(key),
+    },
+    WorkloadEntry {
+        name: conditional::NAME,
+        summary: "writes on the condition of an ETag or version; must be linearizable",
+        model: "versioned-register",
+        clients: conditional::NAME,
+        weight: 2,
+        build: conditional::build,
+        weaker: None,
+        probe: |key| conditional::get().on_key(key),
     },
 ];
 
@@ -182,6 +231,12 @@ pub struct WorkloadOptions {
     pub failover_ms: u64,
     /// The seed of the run.
     pub seed: Seed,
+    /// Number of nodes. Thread `t` uses node `t % nodes`.
+    pub nodes: usize,
+    /// How long the final phase may wait for the system, e.g. for its replicas to converge.
+    pub recovery_ms: u64,
+    /// The model that will check the history, if it is not the workload's own. See [`WorkloadEntry::weaker`].
+    pub model: String,
 }
 
 impl Default for WorkloadOptions {
@@ -197,6 +252,9 @@ impl Default for WorkloadOptions {
             time_limit_ms: 30_000,
             failover_ms: 1_000,
             seed: Seed(0),
+            nodes: 1,
+            recovery_ms: 30_000,
+            model: String::new(),
         }
     }
 }
@@ -208,7 +266,7 @@ impl WorkloadOptions {
     }
 
     /// Restricts `generator` to the client threads, and applies the rate and the time limit.
-    pub(crate) fn paced(&self, generator: impl Generator + 'static) -> BoxGenerator {
+    pub fn paced(&self, generator: impl Generator + 'static) -> BoxGenerator {
         let time_limit = Duration::from_millis(self.time_limit_ms);
         match self.rate_per_second {
             None => on_clients(generator.time_limit(time_limit)).boxed(),
@@ -227,6 +285,16 @@ impl WorkloadOptions {
         operations: impl Fn(&Value, Seed) -> BoxGenerator + Send + 'static,
         last: impl Fn(&Value) -> Op + Send + 'static,
     ) -> Workload {
+        let (generator, used) = self.on_keys(name, operations);
+        Workload { generator, final_generator: Some(final_phase(used, last)) }
+    }
+
+    /// Returns the main phase of [`Self::per_key_workload`], and the number of keys that it has used.
+    pub(crate) fn on_keys(
+        &self,
+        name: &str,
+        operations: impl Fn(&Value, Seed) -> BoxGenerator + Send + 'static,
+    ) -> (BoxGenerator, Arc<AtomicI64>) {
         let used = Arc::new(AtomicI64::new(0));
         let counter = Arc::clone(&used);
         let keys = std::iter::from_fn(move || Some(Value::Int(counter.fetch_add(1, Ordering::SeqCst))));
@@ -236,11 +304,11 @@ impl WorkloadOptions {
             let seed = seed.fork_index(key.as_int().unwrap_or(0).cast_unsigned());
             operations(key, seed).limit(ops_per_key).process_limit(processes_per_key).boxed()
         };
-        let generator = self.paced(concurrent_keys(self.threads_per_key(), keys, on_key));
-        Workload { generator, final_generator: Some(final_phase(used, last)) }
+        (self.paced(concurrent_keys(self.threads_per_key(), keys, on_key)), used)
     }
 
-    fn validate(&self) -> Result<(), WorkloadError> {
+    /// Rejects options that no workload can use.
+    pub fn validate(&self) -> Result<(), WorkloadError> {
         let at_least_one = [
             ("concurrency", self.concurrency as u64),
             ("key-count", self.key_count as u64),
@@ -291,15 +359,13 @@ pub(crate) fn final_phase(
     used: Arc<AtomicI64>,
     last: impl Fn(&Value) -> Op + Send + 'static,
 ) -> BoxGenerator {
-    let mut next = 0;
-    let used_keys = std::iter::from_fn(move || {
-        (next < used.load(Ordering::SeqCst)).then(|| {
-            next += 1;
-            Value::Int(next - 1)
-        })
-    });
     let until_ok = move |key: &Value| repeat(last(key)).until_ok().limit(MAX_FINAL_ATTEMPTS).boxed();
-    on_clients(concurrent_keys(1, used_keys, until_ok)).boxed()
+    on_clients(concurrent_keys(1, used_keys(used), until_ok)).boxed()
+}
+
+/// Iterates over the keys `0..used`. `used` is read lazily.
+pub(crate) fn used_keys(used: Arc<AtomicI64>) -> impl Iterator<Item = Value> + Send {
+    (0..).take_while(move |key| *key < used.load(Ordering::SeqCst)).map(Value::Int)
 }
 
 /// Sanity limit, beyond what one machine can drive.
@@ -343,13 +409,18 @@ pub struct WorkloadEntry {
     pub weight: u32,
     /// Builds the workload from validated options.
     pub build: fn(&WorkloadOptions) -> Workload,
+    /// A checker of a weaker promise, and the variant of the workload that it needs.
+    pub weaker: Option<(&'static str, fn(&WorkloadOptions) -> Workload)>,
+    /// Returns an operation on the given key that a healthy node answers.
+    pub probe: fn(Value) -> Op,
 }
 
 /// Validates `options` and builds the workload called `name`.
 pub fn build(name: &str, options: &WorkloadOptions) -> Result<Workload, WorkloadError> {
     let entry = entry(name)?;
     options.validate()?;
-    Ok((entry.build)(options))
+    let weaker = entry.weaker.filter(|(model, _)| *model == options.model);
+    Ok(weaker.map_or(entry.build, |(_, build)| build)(options))
 }
 
 /// Looks up the workload called `name`.

@@ -45,7 +45,7 @@ pub(crate) fn build(options: &WorkloadOptions) -> Workload {
     Workload { final_generator: None, ..workload }
 }
 
-fn insertion(row: i64) -> Op {
+pub(crate) fn insertion(row: i64) -> Op {
     let pair = if row % 2 == 1 { [Value::Int(row), Value::Nil] } else { [Value::Nil, Value::Int(row)] };
     Op::new(INSERT, Value::vector(pair.to_vec()))
 }

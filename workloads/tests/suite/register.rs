@@ -28,7 +28,7 @@ fn half_of_the_threads_read_and_of_the_rest_two_thirds_compare_and_set() {
 #[test]
 fn all_operations_are_register_operations_with_small_values() {
     for event in run("register", &options()).invocations() {
-        let op = Op { f: event.f.clone(), key: event.key.clone(), value: event.value.clone() };
+        let op = Op { key: event.key.clone(), ..Op::new(event.f.clone(), event.value.clone()) };
         let values = match RegisterOp::parse(&op).expect("an operation on a register") {
             RegisterOp::Read => vec![],
             RegisterOp::Write(value) => vec![value],

@@ -1,11 +1,12 @@
 //! The clients of a cluster.
 
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrys_history::Value;
+use labrys_programs::PYTHON_PACKAGE;
 use labrys_workloads::clients::program::{ProgramCommand, Programs};
 use labrys_workloads::{ClientFactory, Op, Outcome};
 use tokio::task::JoinSet;
@@ -13,7 +14,7 @@ use tokio::task::JoinSet;
 use super::health::CHECK_TIMEOUT;
 use super::{Cluster, Readiness, join_existing};
 use crate::config::{ConfigError, invalid};
-use crate::system::{ClientKind, Endpoints, System, Variables};
+use crate::system::{ClientKind, ClusterSettings, Endpoints, System, Variables};
 
 impl Cluster {
     /// Returns clients that connect to `address` instead of any node.
@@ -25,23 +26,25 @@ impl Cluster {
             of_node.set("first", address.ip().to_string());
             of_node.set("port", address.port().to_string());
         }
-        clients_of(&self.system, &endpoints, &self.clients_log)
+        clients_of(&self.system, &endpoints, &self.settings)
     }
 
-    /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs one
-    /// unrecorded read.
+    /// Pre-starts one client program per thread, so that the first operations do not wait for them. Each performs the
+    /// probe, if there is one.
     ///
     /// Programs start a few at a time, so this can be slow. If it is cancelled, those that have responded keep running.
-    pub async fn start_clients(&self, threads: usize, read_timeout: Duration) {
-        if matches!(self.system.description.client, ClientKind::Protocol { .. }) {
+    pub async fn start_clients(&self, threads: usize, timeout: Duration) {
+        let (ClientKind::Program(_), Some(probe)) = (&self.system.description.client, &self.settings.probe)
+        else {
             return;
-        }
+        };
         let mut started = JoinSet::new();
         for thread in 0..threads {
-            let (clients, node) = (self.clients(), thread % self.endpoints.addresses.len());
+            let (clients, node, probe) =
+                (self.clients(), thread % self.endpoints.addresses.len(), probe.clone());
             started.spawn(async move {
                 let mut client = clients.open(0, node).await.ok()?;
-                client.invoke(&Op::new("read", Value::Nil).on_key(Value::Int(0)), read_timeout).await;
+                client.invoke(&probe, timeout).await;
                 Some(client)
             });
         }
@@ -49,31 +52,43 @@ impl Cluster {
         started.join_all().await;
     }
 
-    /// Performs an unrecorded read through each node.
-    pub(super) async fn read_through_each_node(&self) -> Readiness {
+    /// Performs the probe through each node.
+    pub(super) async fn probe_each_node(&self, probe: &Op) -> Readiness {
         for (node, (name, address)) in self.client_nodes().iter().enumerate() {
             let mut client = self.clients.open(0, node).await.map_err(|error| error.to_string())?;
-            let read = Op::new("read", Value::Nil).on_key(Value::Int(0));
-            match client.invoke(&read, CHECK_TIMEOUT).await {
-                Outcome::Ok(_) => client.close().await,
-                Outcome::Fail { error } | Outcome::Info { error } => {
-                    let log = match self.system.description.client {
-                        ClientKind::Program(_) => " (the client's standard error is in clients.log)",
-                        ClientKind::Protocol { .. } => "",
-                    };
-                    return Err(format!("a read through {name} ({address}) ended with {error}{log}"));
+            match client.invoke(probe, CHECK_TIMEOUT).await.without_fields() {
+                outcome @ (Outcome::Fail { .. } | Outcome::Info { .. }) if !outcome.is_answer() => {
+                    let is_program = matches!(self.system.description.client, ClientKind::Program(_));
+                    let log = if is_program { ". The client's standard error is in clients.log" } else { "" };
+                    return Err(format!(
+                        "a {} through {name} ({address}) ended with {outcome}{log}",
+                        probe.f
+                    ));
                 }
+                _ => client.close().await,
             }
         }
         Ok(())
     }
 }
 
+/// Writes the Python package `labrys` beside `clients_log`, and returns a `PYTHONPATH` with it. A client then needs nothing installed.
+fn python_path(clients_log: &Path) -> Option<OsString> {
+    let directory = std::path::absolute(clients_log.with_file_name("python"))
+        .ok()
+        .filter(|_| clients_log.extension().is_some())?;
+    let package = directory.join("labrys");
+    std::fs::create_dir_all(&package).ok()?;
+    PYTHON_PACKAGE.iter().try_for_each(|(name, source)| std::fs::write(package.join(name), source)).ok()?;
+    let inherited = std::env::var_os("PYTHONPATH").filter(|path| !path.is_empty());
+    std::env::join_paths(inherited.iter().flat_map(std::env::split_paths).chain([directory])).ok()
+}
+
 /// Returns the client factory: the protocol's, or one that starts the user's program.
 pub(super) fn clients_of(
     system: &System,
     endpoints: &Endpoints,
-    clients_log: &Path,
+    settings: &ClusterSettings,
 ) -> Result<Arc<dyn ClientFactory>, ConfigError> {
     match (&system.description.client, &system.protocol) {
         (ClientKind::Program(command), _) => {
@@ -92,7 +107,15 @@ pub(super) fn clients_of(
                 }
             };
             let commands = endpoints.addresses.iter().zip(&endpoints.variables).map(of_node).collect();
-            Ok(Arc::new(Programs::new(commands, system.directory.clone(), clients_log.to_owned())))
+            let mut programs =
+                Programs::new(commands, system.directory.clone(), settings.clients_log.clone());
+            programs.environment.extend(python_path(&settings.clients_log).map(|path| ("PYTHONPATH", path)));
+            programs.echoes_arguments = !settings.has_own_workload;
+            Ok(Arc::new(programs))
+        }
+        // Never opened: such a system runs only without a workload.
+        (ClientKind::None, _) => {
+            Ok(Arc::new(Programs::new(Vec::new(), system.directory.clone(), settings.clients_log.clone())))
         }
         (ClientKind::Protocol { .. }, Some(protocol)) => protocol.clients(endpoints),
         (ClientKind::Protocol { name, .. }, None) => {

@@ -136,19 +136,19 @@ impl Cluster {
         }
     }
 
-    /// Checks that every node is up, and that those without a `ready` command serve a read if they have clients.
+    /// Checks that every node is up, and that those without a `ready` command answer the workload's probe if they have clients.
     async fn serves(&self) -> Result<Readiness> {
-        let is_checked_by_read =
-            |member: &Member| member.serves_clients && member.description.ready.is_none();
-        for node in (0..self.members.len()).filter(|node| !is_checked_by_read(&self.members[*node])) {
+        let is_probed = |member: &Member| {
+            member.serves_clients && member.description.ready.is_none() && self.settings.probe.is_some()
+        };
+        for node in (0..self.members.len()).filter(|node| !is_probed(&self.members[*node])) {
             if let Err(missing) = self.is_up(node).await? {
                 return Ok(Err(missing));
             }
         }
-        Ok(if self.members.iter().any(is_checked_by_read) {
-            self.read_through_each_node().await
-        } else {
-            Ok(())
+        Ok(match self.settings.probe.as_ref().filter(|_| self.members.iter().any(is_probed)) {
+            Some(probe) => self.probe_each_node(probe).await,
+            None => Ok(()),
         })
     }
 

@@ -36,10 +36,9 @@ pub struct Cluster {
     /// The place of each node, and its variables.
     pub(super) members: Vec<Member>,
     variables: Vec<Variables>,
-    settings: ClusterSettings,
     /// The nodes that serve clients.
     endpoints: Endpoints,
-    clients_log: PathBuf,
+    pub(super) settings: ClusterSettings,
     addresses: Vec<String>,
     clients: Arc<dyn ClientFactory>,
     /// Whether the cluster is attached, so that Labrys neither starts nor stops it.
@@ -99,7 +98,7 @@ impl Cluster {
             serving.map(|node| (addresses[node].clone(), variables[node].clone())).unzip();
         let endpoints =
             Endpoints { addresses: served_at, options, consistency, variables: served_with, seed };
-        let clients = clients_of(system, &endpoints, &settings.clients_log)?;
+        let clients = clients_of(system, &endpoints, settings)?;
         let clients = match &settings.running {
             Some(running) => FreshKeys::over(clients, running.seed),
             None => clients,
@@ -109,9 +108,8 @@ impl Cluster {
             system: system.clone(),
             members,
             variables,
-            settings: settings.clone(),
             endpoints,
-            clients_log: settings.clients_log.clone(),
+            settings: settings.clone(),
             addresses,
             clients,
             is_attached: settings.running.is_some(),

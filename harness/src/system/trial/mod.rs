@@ -3,6 +3,8 @@
 //! The steps do what a test does: start the nodes, run operations, lose replies, kill a node, partition one. A mistake
 //! then shows up as a named step rather than a confusing verdict.
 
+mod workload;
+
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,11 +12,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use labrys_history::Value;
-use labrys_workloads::{ClientFactory, Op, Outcome};
+use labrys_workloads::{ClientFactory, Op, Outcome, register};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Cluster, set_up_and_start, wait_until_recovered};
+use crate::workload::Source;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -48,6 +51,10 @@ pub struct Trial<'a> {
     cluster: &'a Cluster,
     within: Duration,
     key: i64,
+    /// The workload whose operations the steps use, unless it is `register`.
+    workload: Option<&'a Source>,
+    /// One of its operations for each function, which succeeded.
+    samples: Vec<Op>,
 }
 
 type StepResult = Result<Finding>;
@@ -67,7 +74,13 @@ fn fails(what: impl Into<String>) -> StepResult {
 impl<'a> Trial<'a> {
     /// Creates a trial of a cluster that has not been started. `within` limits startup and each recovery.
     pub fn new(cluster: &'a Cluster, within: Duration) -> Trial<'a> {
-        Trial { cluster, within, key: 0 }
+        Trial { cluster, within, key: 0, workload: None, samples: Vec::new() }
+    }
+
+    /// Uses the operations of `workload` in place of reads, writes and compare-and-set.
+    pub fn with_workload(self, workload: &'a Source) -> Trial<'a> {
+        let is_register = matches!(workload, Source::BuiltIn(entry) if entry.clients == register::NAME);
+        Trial { workload: Some(workload).filter(|_| !is_register), ..self }
     }
 
     /// Runs the steps and reports each one, stopping at the first failure. Returns whether none failed.
@@ -83,10 +96,20 @@ impl<'a> Trial<'a> {
             };
         }
         step!("start the nodes", start);
-        step!("write and read", write_and_read);
-        step!("compare and set", compare_and_set);
-        step!("lose the reply to a write", lose_a_reply);
-        step!("refuse connections", refuse_connections);
+        match self.workload {
+            Some(Source::None) => {}
+            Some(_) => {
+                step!("run the workload", run_workload);
+                step!("lose a reply", lose_replies);
+                step!("refuse connections", refuse_connections);
+            }
+            None => {
+                step!("write and read", write_and_read);
+                step!("compare and set", compare_and_set);
+                step!("lose the reply to a write", lose_a_reply);
+                step!("refuse connections", refuse_connections);
+            }
+        }
         step!("kill and restart a node", kill_a_node);
         if self.cluster.node_names().len() > 1 {
             step!("find the leader", find_leader);
@@ -108,12 +131,20 @@ impl<'a> Trial<'a> {
         Value::Int(1_000_000 + self.key)
     }
 
+    /// Returns an operation that a healthy cluster answers, or `None` if there are no clients.
+    fn next_operation(&mut self) -> Option<Op> {
+        match self.workload {
+            None => Some(Op::new("write", Value::Int(1)).on_key(self.next_key())),
+            Some(_) => self.cluster.settings.probe.as_ref().or(self.samples.first()).cloned(),
+        }
+    }
+
     async fn perform(&self, clients: &dyn ClientFactory, node: usize, op: Op) -> Outcome {
         match clients.open(0, node).await {
             Ok(mut client) => {
                 let outcome = client.invoke(&op, TIMEOUT).await;
                 client.close().await;
-                outcome
+                outcome.without_fields()
             }
             Err(error) => Outcome::Fail { error: Value::from(error.to_string()) },
         }
@@ -203,14 +234,14 @@ impl<'a> Trial<'a> {
             Ok(client) => client,
             Err(error) => return fails(error.to_string()),
         };
-        if !matches!(client.invoke(&write(4), TIMEOUT).await, Outcome::Ok(_))
+        if !client.invoke(&write(4), TIMEOUT).await.is_answer()
             || proxy.state.forwarded.load(Ordering::Relaxed) == 0
         {
             return limited(UNTESTED);
         }
         // From now on, the reply to any request is dropped along with the connection.
         proxy.state.is_losing.store(true, Ordering::Relaxed);
-        let outcome = client.invoke(&write(5), TIMEOUT).await;
+        let outcome = client.invoke(&write(5), TIMEOUT).await.without_fields();
         drop(client);
         let lost = proxy.end();
         let read = self.perform(&*direct, 0, Op::new("read", Value::Nil).on_key(key.clone())).await;
@@ -232,18 +263,18 @@ impl<'a> Trial<'a> {
     }
 
     async fn refuse_connections(&mut self) -> StepResult {
-        let key = self.next_key();
+        let Some(op) = self.next_operation() else { return limited("not tested: no operation succeeded") };
         // The listener is dropped, so connections to its address are refused.
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let nowhere = listener.and_then(|listener| listener.local_addr());
         let clients = self.cluster.clients_at(nowhere.context("a free port")?)?;
-        let outcome = self.perform(&*clients, 0, Op::new("write", Value::Int(5)).on_key(key)).await;
+        let outcome = self.perform(&*clients, 0, op).await;
         match outcome {
             Outcome::Fail { .. } => works("the client returned `fail`: nothing was sent"),
             Outcome::Info { error } => limited(format!(
                 "the client returned `info` ({error}), although nothing was sent. `fail` would be correct too, and makes checking faster"
             )),
-            Outcome::Ok(_) => limited(UNTESTED),
+            _ => limited(UNTESTED),
         }
     }
 
@@ -291,17 +322,17 @@ impl<'a> Trial<'a> {
         };
         let position = names.iter().position(|name| name == victim).unwrap_or_default();
         let serving = self.cluster.client_nodes();
+        let Some(op) = self.next_operation() else { return limited("not tested: there are no clients") };
         self.cluster.cut_off(position, true).await?;
-        let (key, clients, cut) = (self.next_key(), self.cluster.clients(), Instant::now());
+        let (clients, cut) = (self.cluster.clients(), Instant::now());
         let mut outcome = Outcome::Info { error: Value::Nil };
         // The others may have to elect a leader first.
         for node in (0..serving.len()).filter(|node| serving[*node].0 != *victim).cycle() {
             if cut.elapsed() >= FAILOVER_TIMEOUT {
                 break;
             }
-            outcome =
-                self.perform(&*clients, node, Op::new("write", Value::Int(1)).on_key(key.clone())).await;
-            if matches!(outcome, Outcome::Ok(_)) {
+            outcome = self.perform(&*clients, node, op.clone()).await;
+            if outcome.is_answer() {
                 break;
             }
         }
@@ -311,9 +342,9 @@ impl<'a> Trial<'a> {
         let whole =
             format!("all nodes were ready {:.1} s after the partition healed", began.elapsed().as_secs_f64());
         match outcome {
-            Outcome::Ok(_) => works(format!("the other nodes stayed available; {whole}")),
+            _ if outcome.is_answer() => works(format!("the other nodes stayed available; {whole}")),
             other => limited(format!(
-                "{:.0} s after {} was cut off from the other nodes, writes through them still {}. If the system should survive the loss of one \
+                "{:.0} s after {} was cut off from the other nodes, operations through them still {}. If the system should survive the loss of one \
                  node, check its timeouts; {whole}",
                 FAILOVER_TIMEOUT.as_secs_f64(),
                 victim,
@@ -324,11 +355,7 @@ impl<'a> Trial<'a> {
 }
 
 fn describe_outcome(outcome: &Outcome) -> String {
-    match outcome {
-        Outcome::Ok(value) => format!("ended with `ok` and {value}"),
-        Outcome::Fail { error } => format!("ended with `fail` ({error})"),
-        Outcome::Info { error } => format!("ended with `info` ({error})"),
-    }
+    format!("ended with {outcome}")
 }
 
 /// A TCP proxy in front of a node that can be told to drop replies.

@@ -1,0 +1,64 @@
+//! [`check_with`]: checks the operations with the user's own checkers in place of a built-in model.
+
+use std::sync::Arc;
+
+use labrys_history::{History, Value};
+
+use super::question::{Property, Question};
+use super::{CheckSpec, Compare, NilRead, complete, has_operations, is_run, readings, usage};
+use crate::checker::{CheckError, Checker, Context};
+use crate::verdict::{CheckVerdict, Verdict};
+
+/// Like [`check`](super::check), with `own` as the checkers of the operations. `spec.model` only names them. If `own` is empty,
+/// this is the same as `check`.
+///
+/// # Errors
+/// Fails if a checker does, or if `spec` has options that only built-in models use.
+pub fn check_with(
+    history: &History,
+    spec: &CheckSpec,
+    own: &[Arc<dyn Checker>],
+    context: &Context<'_>,
+) -> Result<Verdict, CheckError> {
+    let Some(model) = spec.model.clone().filter(|_| !own.is_empty()) else {
+        return super::check(history, spec, context);
+    };
+    let nil = Value::Nil.to_string();
+    let unused = [
+        ("initial", spec.initial.as_ref().is_some_and(|initial| *initial != nil)),
+        ("consistency", spec.consistency.is_some()),
+        ("assume", spec.assume.is_some()),
+        ("nil-read", spec.nil_read.is_some()),
+        ("compare", spec.compare.is_some()),
+    ];
+    if let Some((option, _)) = unused.into_iter().find(|(_, is_set)| *is_set) {
+        return usage(format!("--{option} does nothing: {model} decides that by itself. Remove the option"));
+    }
+    let (property, is_run, own) = (Property::Workload, is_run(history, spec), own.to_vec());
+    let question = Question { model, is_detected: false, property, are_transactions: false, is_run, own };
+    // Only the order of events is left open.
+    let literal = CheckSpec {
+        initial: Some(nil),
+        nil_read: Some(NilRead::Absent),
+        compare: Some(Compare::Exact),
+        ..spec.clone()
+    };
+    let mut verdict = match has_operations(history) {
+        true => readings::check(history, &literal, &question, context)?,
+        false => Verdict { spec: literal, ..Verdict::of(Vec::new()) },
+    };
+    for spec in verdict.readings.iter_mut().map(|reading| &mut reading.spec).chain([&mut verdict.spec]) {
+        (spec.initial, spec.nil_read, spec.compare) = (None, None, None);
+    }
+    complete(verdict, history, spec, &question, context)
+}
+
+impl Checker for Arc<dyn Checker> {
+    fn name(&self) -> &str {
+        (**self).name()
+    }
+
+    fn check(&self, history: &History, context: &Context<'_>) -> Result<CheckVerdict, CheckError> {
+        (**self).check(history, context)
+    }
+}

@@ -1,0 +1,139 @@
+//! The steps that try the operations of any workload. They cannot know what an operation means, so they judge less.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use anyhow::{Context as _, Result};
+use labrys_history::{Completion, History, MonotonicClock, Operation};
+use labrys_workloads::generator::GeneratorExt;
+use labrys_workloads::{Op, Outcome, WorkloadOptions};
+
+use super::{Proxy, StepResult, TIMEOUT, Trial, UNTESTED, fails, limited, works};
+use crate::interpreter::{Components, Interpreter, InterpreterConfig, MemorySink, NoNemesis, Stop};
+use crate::workload::{Generators, after, ensure_healthy};
+
+const OPERATIONS: u64 = 200;
+const TIME_LIMIT_MS: u64 = 5_000;
+
+/// Functions of the built-in workloads that change nothing.
+const READS: [&str; 4] = ["fetch", "get", "poll", "read"];
+
+impl Trial<'_> {
+    /// Runs the set-up and the first operations through all nodes. Every function must succeed at least once.
+    pub(super) async fn run_workload(&mut self) -> StepResult {
+        let history = self.record_sample().await?;
+        let mut by_function: BTreeMap<&str, Vec<Operation<'_>>> = BTreeMap::new();
+        for operation in history.operations() {
+            by_function.entry(operation.f()).or_default().push(operation);
+        }
+        let mut problems = Vec::new();
+        for (f, operations) in &by_function {
+            match operations.iter().rfind(|operation| matches!(operation.completion(), Completion::Ok { .. }))
+            {
+                Some(ok) => {
+                    let (key, fields) = (ok.key().cloned(), ok.fields().to_vec());
+                    self.samples.push(Op { key, fields, ..Op::new(*f, ok.value().clone()) });
+                }
+                None => {
+                    problems.extend(operations.last().map(|last| describe_failure(last, operations.len())))
+                }
+            }
+        }
+        match (self.samples.is_empty(), problems.is_empty()) {
+            (true, true) => fails("the workload generated no operation"),
+            (true, false) => fails(problems.join("; ")),
+            (false, false) => limited(format!(
+                "{}. A run in which a function never succeeds is unknown",
+                problems.join("; ")
+            )),
+            (false, true) => works(format!(
+                "each function succeeded: {}",
+                by_function.into_keys().collect::<Vec<_>>().join(", ")
+            )),
+        }
+    }
+
+    async fn record_sample(&self) -> Result<History> {
+        let nodes = self.cluster.client_nodes().len();
+        let options = WorkloadOptions {
+            concurrency: nodes.max(2),
+            key_count: 1,
+            nodes,
+            time_limit_ms: TIME_LIMIT_MS,
+            ..WorkloadOptions::default()
+        };
+        let (stop, clock) = (Stop::new(), Arc::new(MonotonicClock::start()));
+        let Generators { setup, workload, session } =
+            self.workload.context("no workload")?.start(&options, &stop)?;
+        let sink = Arc::new(MemorySink::new(clock.clone()));
+        let components = Components {
+            clients: self.cluster.clients(),
+            nemesis: Arc::new(NoNemesis),
+            sink: sink.clone(),
+            clock,
+        };
+        let nodes =
+            self.cluster.client_nodes().into_iter().map(|(name, address)| (name.into(), address)).collect();
+        let config = InterpreterConfig {
+            client_threads: options.concurrency,
+            nodes,
+            operation_timeout: TIMEOUT,
+            seed: options.seed,
+        };
+        let mut interpreter = Interpreter::new(&config, components);
+        interpreter.run(&mut after(setup, workload.generator.limit(OPERATIONS).boxed()), &stop).await?;
+        interpreter.close().await;
+        ensure_healthy(session.as_ref())?;
+        Ok(History::from_validated(sink.events()))
+    }
+
+    /// Repeats an operation of each function that may change something, and drops the connection before the reply.
+    pub(super) async fn lose_replies(&mut self) -> StepResult {
+        let probe = self.cluster.settings.probe.as_ref().filter(|_| self.cluster.settings.has_own_workload);
+        let is_read = |op: &Op| READS.contains(&&*op.f) || probe.is_some_and(|probe| probe.f == op.f);
+        let (mut unknown, mut failed) = (Vec::new(), Vec::new());
+        for op in self.samples.iter().filter(|op| !is_read(op)) {
+            match self.without_reply(op).await? {
+                Some(Outcome::Info { .. }) => unknown.push(&*op.f),
+                Some(Outcome::Fail { .. }) => failed.push(&*op.f),
+                _ => {}
+            }
+        }
+        match (failed.is_empty(), unknown.is_empty()) {
+            (false, _) => limited(format!(
+                "the client returned `fail` for {} after it had sent a request. If that request can change anything, it must return `info`, or \
+                 tests will report false violations",
+                failed.join(", ")
+            )),
+            (true, false) => {
+                works(format!("the client correctly returned `info` for {}", unknown.join(", ")))
+            }
+            (true, true) => limited(UNTESTED),
+        }
+    }
+
+    /// Returns the outcome of `op` if its reply was lost. A first attempt completes any handshake and login.
+    async fn without_reply(&self, op: &Op) -> Result<Option<Outcome>> {
+        let proxy = Proxy::before(&self.cluster.client_nodes()[0].1).await.context("a proxy for replies")?;
+        let mut client = self.cluster.clients_at(proxy.address)?.open(0, 0).await?;
+        client.invoke(op, TIMEOUT).await;
+        proxy.state.is_losing.store(true, Ordering::Relaxed);
+        let outcome = client.invoke(op, TIMEOUT).await.without_fields();
+        Ok((proxy.end() > 0).then_some(outcome))
+    }
+}
+
+fn describe_failure(last: &Operation<'_>, attempts: usize) -> String {
+    let error = match last.completion() {
+        Completion::Fail { error: Some(error), .. } | Completion::Info { error: Some(error), .. } => {
+            format!(" ({error})")
+        }
+        _ => String::new(),
+    };
+    format!(
+        "{} never succeeded in {attempts} attempts; the last ended with `{}`{error}",
+        last.f(),
+        last.completion().kind()
+    )
+}

@@ -1,0 +1,103 @@
+//! The workload and the model of a run: built in, programs, or absent.
+//!
+//! Loading a program runs it. Only commands that start real nodes may do that, because they trust their configuration (SECURITY.md).
+
+use anyhow::{Result, bail};
+use labrys_history::Value;
+use labrys_programs::{Program, Session, is_path};
+use labrys_workloads::generator::{BoxGenerator, GeneratorExt, clients, from_iter, phases};
+use labrys_workloads::{Op, Workload, WorkloadEntry, WorkloadOptions};
+
+use crate::config::NO_WORKLOAD;
+use crate::interpreter::Stop;
+
+/// The key of built-in probes. No workload reaches it.
+const PROBE_KEY: i64 = 1 << 30;
+
+/// Where the operations of a run come from.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// A row of the table of workloads.
+    BuiltIn(&'static WorkloadEntry),
+    /// A file.
+    Program(Program),
+    /// The run has no clients.
+    None,
+}
+
+/// The generators of a run.
+pub struct Generators {
+    /// The set-up, if there is one, which must end before `main` and the faults begin.
+    pub setup: Option<BoxGenerator>,
+    /// The main phase and the final one.
+    pub workload: Workload,
+    /// The process behind them, if they come from a file.
+    pub session: Option<Session>,
+}
+
+impl Source {
+    /// Looks up the value of `--workload`.
+    pub fn load(name: &str) -> Result<Source> {
+        if is_path(name) {
+            let program = Program::load(name)?;
+            program.require_workload()?;
+            return Ok(Source::Program(program));
+        }
+        Ok(if name == NO_WORKLOAD { Source::None } else { Source::BuiltIn(labrys_workloads::entry(name)?) })
+    }
+
+    /// Returns an operation that a ready node answers, and that does not affect the workload's data.
+    pub fn probe(&self, supports_register: bool) -> Option<Op> {
+        match self {
+            Source::BuiltIn(_) if supports_register => Some(register_probe()),
+            Source::BuiltIn(entry) => Some((entry.probe)(Value::Int(PROBE_KEY))),
+            Source::Program(program) => program.probe(),
+            Source::None => None,
+        }
+    }
+
+    /// Builds the generators. A program requests `stop` when it fails; [`ensure_healthy`] then says why.
+    pub fn start(&self, options: &WorkloadOptions, stop: &Stop) -> Result<Generators> {
+        let plain = |workload| Generators { setup: None, workload, session: None };
+        Ok(match self {
+            Source::BuiltIn(entry) => plain(labrys_workloads::build(entry.name, options)?),
+            Source::None => {
+                plain(Workload { generator: clients(from_iter([])).boxed(), final_generator: None })
+            }
+            Source::Program(program) => {
+                options.validate()?;
+                let stop = stop.clone();
+                let session = program.generate(options, move || stop.request())?;
+                let (setup, workload) = session.generators();
+                Generators { setup: Some(setup), workload, session: Some(session) }
+            }
+        })
+    }
+}
+
+/// Returns the cheapest probe, for clients that support the workload `register`.
+pub fn register_probe() -> Op {
+    Op::new("read", Value::Nil).on_key(Value::Int(0))
+}
+
+/// Returns a generator that runs `setup`, if there is one, and then `rest`.
+pub fn after(setup: Option<BoxGenerator>, rest: BoxGenerator) -> BoxGenerator {
+    match setup {
+        Some(setup) => phases(vec![setup, rest]).boxed(),
+        None => rest,
+    }
+}
+
+/// Fails if the workload's program or its set-up has failed.
+pub fn ensure_healthy(session: Option<&Session>) -> Result<()> {
+    if let Some(error) = session.and_then(Session::error) {
+        return Err(error.clone().into());
+    }
+    if let Some(why) = session.and_then(Session::incomplete_setup) {
+        bail!("the workload's set-up failed: {why}");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

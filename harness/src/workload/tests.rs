@@ -1,0 +1,157 @@
+//! The workloads for weaker promises, against simulated systems that keep or break them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
+
+use labrys_checker::Budget;
+use labrys_checker::verdict::Validity::{self, Invalid, Unknown, Valid};
+use labrys_history::History;
+use labrys_seed::Seed;
+use labrys_workloads::Outcome;
+use labrys_workloads::clients::in_memory::{Breakage, InMemory};
+use labrys_workloads::generator::Thread;
+use labrys_workloads::testing::{End, Reply, Simulation};
+
+use super::*;
+use crate::config::TestOptions;
+use crate::verdict::check_run;
+
+const NODES: usize = 3;
+
+/// Runs a workload for about 400 operations, and returns the worst check's validity and reason. `system` gets the node.
+fn run(options: &str, mut system: impl FnMut(usize, &Op) -> Outcome + 'static) -> (Validity, String) {
+    let text = format!(
+        "{options}\nnemesis = ['none']\ntime-limit = '400ms'\nnodes = {NODES}\nconcurrency = 7\nkey-count = 2"
+    );
+    let config = TestOptions::parse(&text, Path::new("test.toml")).unwrap().resolve(Seed(1)).unwrap();
+    let Workload { generator, final_generator } =
+        labrys_workloads::build(&config.workload, &config.workload_options()).unwrap();
+    let simulation = Simulation::new(config.threads()).reply(move |invocation| {
+        let Thread::Client(thread) = invocation.thread else { unreachable!("there are no faults") };
+        Reply { latency_ns: 1_000_000, outcome: system(thread % NODES, &invocation.op) }
+    });
+    let simulated = simulation.run(phases(std::iter::once(generator).chain(final_generator).collect()));
+    assert_eq!(simulated.end, End::Exhausted);
+    let verdict = check_run(&config, &History::new(simulated.events).unwrap(), Budget::unlimited()).unwrap();
+    let worst = verdict.checks.into_iter().find(|check| check.validity == verdict.validity).unwrap();
+    (worst.validity, worst.reason)
+}
+
+#[track_caller]
+fn assert_verdict((validity, reason): (Validity, String), expected: Validity, words: &str) {
+    assert!(validity == expected && reason.contains(words), "{validity:?}: {reason}");
+}
+
+/// Replicas that apply each other's updates 500 operations late. The last one never gets those for which `is_lost` holds.
+fn lagging_replicas(is_lost: fn(u64) -> bool) -> impl FnMut(usize, &Op) -> Outcome {
+    let replicas = [(); NODES].map(|()| InMemory::new(Breakage::None));
+    let (mut in_transit, mut now) = (VecDeque::<(u64, usize, Op)>::new(), 0);
+    move |node, op| {
+        now += 1;
+        while let Some((_, to, update)) = in_transit.front().filter(|(sent, ..)| sent + 500 < now) {
+            replicas[*to].perform(update);
+            in_transit.pop_front();
+        }
+        let others =
+            (0..NODES).filter(|to| *to != node && &*op.f != "read" && !(*to == NODES - 1 && is_lost(now)));
+        in_transit.extend(others.map(|to| (now, to, op.clone())));
+        replicas[node].perform(op)
+    }
+}
+
+#[test]
+fn replicas_may_lag_but_each_must_converge() {
+    for (workload, model, anomaly) in
+        [("set", "set-full", "diverged"), ("counter", "eventual-counter", "lost")]
+    {
+        let strict = format!("workload = '{workload}'");
+        let weak = format!("{strict}\nmodel = '{model}'");
+        assert_verdict(run(&strict, lagging_replicas(|_| false)), Invalid, "");
+        assert_verdict(run(&weak, lagging_replicas(|_| false)), Valid, "");
+        assert_verdict(run(&weak, lagging_replicas(|now| now % 20 == 0)), Invalid, anomaly);
+        let mut replicas = lagging_replicas(|_| false);
+        let one_is_down_at_the_end = move |node, op: &Op| match node == 1 && !op.fields.is_empty() {
+            true => Reply::fail(0).outcome,
+            false => replicas(node, op),
+        };
+        assert_verdict(run(&weak, one_is_down_at_the_end), Unknown, "convergence was not observed");
+    }
+}
+
+/// A queue that stores each element `copies(element)` times.
+fn queue(copies: fn(i64) -> usize) -> impl FnMut(usize, &Op) -> Outcome {
+    let mut queues: BTreeMap<Option<Value>, VecDeque<Value>> = BTreeMap::new();
+    move |_, op| {
+        let queue = queues.entry(op.key.clone()).or_default();
+        let Some(element) = op.value.as_int() else {
+            return Outcome::Ok(queue.pop_front().unwrap_or_default());
+        };
+        queue.extend(vec![op.value.clone(); copies(element)]);
+        Outcome::Ok(op.value.clone())
+    }
+}
+
+#[test]
+fn an_at_least_once_queue_may_redeliver_but_not_lose() {
+    let weak = "workload = 'queue'\nmodel = 'total-queue'";
+    let redelivers = |element| 1 + usize::from(element % 10 == 0);
+    assert_verdict(run("workload = 'queue'", queue(redelivers)), Invalid, "");
+    assert_verdict(run(weak, queue(redelivers)), Valid, "");
+    assert_verdict(run(weak, queue(|element| usize::from(element != 30))), Invalid, "2 lost");
+    // Key 0 is dequeued from only at the end.
+    let mut healthy = queue(|_| 1);
+    let cannot_be_drained = move |node, op: &Op| match (&op.key, op.value.is_nil()) {
+        (Some(Value::Int(0)), true) => Reply::fail(0).outcome,
+        _ => healthy(node, op),
+    };
+    assert_verdict(run(weak, cannot_be_drained), Unknown, "not drained");
+}
+
+#[test]
+fn a_log_may_be_fetched_in_parts_but_must_keep_its_records() {
+    let log = |is_kept: fn(i64) -> bool| {
+        let map = InMemory::new(Breakage::None);
+        move |_, op: &Op| match map.perform(op) {
+            Outcome::Ok(records) if &*op.f == "fetch" => {
+                let is_kept = |record: &&Value| is_kept(record.as_sequence().unwrap()[0].as_int().unwrap());
+                Outcome::Ok(Value::vector(
+                    records
+                        .as_sequence()
+                        .unwrap()
+                        .iter()
+                        .filter(is_kept)
+                        .take(3)
+                        .cloned()
+                        .collect::<Vec<_>>(),
+                ))
+            }
+            outcome => outcome,
+        }
+    };
+    assert_verdict(run("workload = 'kafka'", log(|_| true)), Valid, "");
+    let (validity, reason) = run("workload = 'kafka'", log(|offset| offset != 0));
+    assert!(validity == Invalid && reason.contains("2 lost") && reason.contains("skipped"), "{reason}");
+    assert_verdict(run("workload = 'kafka'", log(|offset| offset < 20)), Unknown, "may be lost");
+}
+
+#[test]
+fn conditional_writes_need_etags_and_must_compare_them() {
+    let workload = "workload = 'conditional-write'";
+    let map = InMemory::new(Breakage::SetsWithoutComparing);
+    assert_verdict(run(workload, move |_, op| map.perform(op)), Invalid, "");
+    let map = InMemory::new(Breakage::None);
+    assert_verdict(
+        run(workload, move |_, op| map.perform(op).without_fields()),
+        Unknown,
+        "never succeeded: put",
+    );
+}
+
+#[test]
+fn every_probe_is_answered_each_time() {
+    let map = InMemory::new(Breakage::None);
+    for (entry, key) in labrys_workloads::WORKLOADS.iter().zip(0..) {
+        let probe = (entry.probe)(Value::Int(key));
+        assert!(map.perform(&probe).is_answer() && map.perform(&probe).is_answer(), "{}", entry.name);
+    }
+}

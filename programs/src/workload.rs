@@ -1,0 +1,262 @@
+//! Generators whose operations come from a program.
+//!
+//! One process serves all clients and phases, so the program can share state between them. Each client asks for its next operation
+//! when its last one has completed. The request blocks the interpreter's scheduler, but no client: it cannot shorten an
+//! operation's recorded interval.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use labrys_history::{Details, Event, EventKind, History, Value};
+use labrys_seed::Seed;
+use labrys_workloads::generator::{
+    BoxGenerator, GeneratorExt, Next, Thread, clients, each_thread, in_sequence, phases,
+};
+use labrys_workloads::{Op, Workload, WorkloadOptions, is_answer};
+use serde::Deserialize;
+
+use crate::process::{Capability, Failure, Include, Process, Program, ProgramError};
+use crate::wire;
+
+/// Maximum number of attempts of a set-up or final operation.
+const MAX_ATTEMPTS: u32 = 5;
+
+/// An operation as a program writes it.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Generated {
+    f: String,
+    key: Option<Value>,
+    #[serde(default)]
+    value: Value,
+    #[serde(default)]
+    fields: BTreeMap<String, Value>,
+}
+
+impl From<Generated> for Op {
+    fn from(Generated { f, key, value, fields }: Generated) -> Op {
+        Op {
+            f: f.into(),
+            key,
+            value,
+            fields: fields.into_iter().map(|(name, value)| (name.into(), value)).collect(),
+        }
+    }
+}
+
+/// The answer to `next`. Without members, the client has finished the phase.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Answer {
+    operation: Option<Generated>,
+    wait_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Setup,
+    Main,
+    Final,
+}
+
+impl Phase {
+    fn name(self) -> &'static str {
+        ["setup", "main", "final"][self as usize]
+    }
+}
+
+/// A running workload program. Clones share it.
+#[derive(Clone)]
+pub struct Session(Arc<Shared>);
+
+struct Shared {
+    program: Program,
+    process: Mutex<Process>,
+    options: WorkloadOptions,
+    error: OnceLock<ProgramError>,
+    /// By phase: why it is incomplete.
+    incomplete: [OnceLock<String>; 3],
+    abort: Box<dyn Fn() + Send + Sync>,
+}
+
+impl Program {
+    /// Returns the operation with which to test whether a node is ready, if the program names one.
+    #[must_use]
+    pub fn probe(&self) -> Option<Op> {
+        self.hello.ready.clone().map(Op::from)
+    }
+
+    /// Fails unless the program is a workload.
+    ///
+    /// # Errors
+    /// It does not provide `generate`.
+    pub fn require_workload(&self) -> Result<(), ProgramError> {
+        let problem =
+            || self.error("it does not define `generate`. See docs/workloads.md".to_owned().into(), |_| None);
+        self.provides(Capability::Generate).then_some(()).ok_or_else(problem)
+    }
+
+    /// Starts the program as a workload. `abort` is called if the program or its set-up fails; its generators end then.
+    ///
+    /// # Errors
+    /// Fails if it is not a workload, or cannot be started.
+    pub fn generate(
+        &self,
+        options: &WorkloadOptions,
+        abort: impl Fn() + Send + Sync + 'static,
+    ) -> Result<Session, ProgramError> {
+        self.require_workload()?;
+        let (process, _) = self.start().map_err(|failure| self.error(failure, |_| None))?;
+        Ok(Session(Arc::new(Shared {
+            program: self.clone(),
+            process: Mutex::new(process),
+            options: options.clone(),
+            error: OnceLock::new(),
+            incomplete: Default::default(),
+            abort: Box::new(abort),
+        })))
+    }
+}
+
+impl Session {
+    /// Returns the generator of the set-up, which must run first, and those of the other phases. Call it once.
+    #[must_use]
+    pub fn generators(&self) -> (BoxGenerator, Workload) {
+        // `phases` ends only when the last operation has completed.
+        let setup = clients(phases(vec![self.generator(Phase::Setup)])).boxed();
+        let generator = self.0.options.paced(self.generator(Phase::Main));
+        (setup, Workload { generator, final_generator: Some(clients(self.generator(Phase::Final)).boxed()) })
+    }
+
+    /// Returns the program's first failure.
+    #[must_use]
+    pub fn error(&self) -> Option<&ProgramError> {
+        self.0.error.get()
+    }
+
+    /// Returns why the set-up did not complete.
+    #[must_use]
+    pub fn incomplete_setup(&self) -> Option<&str> {
+        self.0.incomplete[Phase::Setup as usize].get().map(String::as_str)
+    }
+
+    /// Returns why the final phase did not complete. The run must not be called valid then.
+    #[must_use]
+    pub fn incomplete_final_phase(&self) -> Option<&str> {
+        self.0.incomplete[Phase::Final as usize].get().map(String::as_str)
+    }
+
+    fn generator(&self, phase: Phase) -> BoxGenerator {
+        let session = self.clone();
+        let of_thread = move |thread| {
+            let number = if let Thread::Client(number) = thread { number } else { 0 };
+            let mut client =
+                Client { session: session.clone(), phase, number, last: None, attempts: 0, began_ns: None };
+            in_sequence(move |now_ns, completion| client.next(now_ns, completion)).boxed()
+        };
+        each_thread(of_thread).boxed()
+    }
+}
+
+/// One client in one phase.
+struct Client {
+    session: Session,
+    phase: Phase,
+    number: usize,
+    /// Its last operation, and how often that was attempted.
+    last: Option<Op>,
+    attempts: u32,
+    began_ns: Option<u64>,
+}
+
+impl Client {
+    fn next(&mut self, now_ns: u64, completion: Option<&Event>) -> Next {
+        let limit_ms = self.session.0.options.recovery_ms;
+        if self.phase != Phase::Main && (now_ns - *self.began_ns.get_or_insert(now_ns)) / 1_000_000 > limit_ms
+        {
+            self.give_up(format!(
+                "it did not end within {:?}. Raise --recovery-timeout",
+                Duration::from_millis(limit_ms)
+            ));
+            return Next::Done;
+        }
+        let previous = self.last.as_ref().zip(completion).map(|(op, completion)| as_history(op, completion));
+        if let Some((op, completion)) =
+            self.last.clone().zip(completion).filter(|_| self.phase != Phase::Main)
+            && !is_answer(completion.kind, completion.error())
+        {
+            // Repeating a set-up operation of unknown outcome could apply it twice.
+            if self.attempts < MAX_ATTEMPTS
+                && (self.phase == Phase::Final || completion.kind == EventKind::Fail)
+            {
+                self.attempts += 1;
+                return Next::Run(op);
+            }
+            let error = completion.error().map(|error| format!(" ({error})")).unwrap_or_default();
+            self.give_up(format!("{} ended with `{}`{error}", op.f, completion.kind));
+        }
+        if self.session.error().is_some() || self.session.incomplete_setup().is_some() {
+            return Next::Done;
+        }
+        self.ask(previous.as_ref()).unwrap_or_else(|failure| {
+            let describe = |_| {
+                Some(format!(
+                    "the result of {}",
+                    wire::describe(previous.as_ref()?.operations().first()?, None)
+                ))
+            };
+            self.session.0.error.get_or_init(|| self.session.0.program.error(failure, describe));
+            (self.session.0.abort)();
+            Next::Done
+        })
+    }
+
+    fn give_up(&self, why: String) {
+        self.session.0.incomplete[self.phase as usize].get_or_init(|| why);
+        if self.phase == Phase::Setup {
+            (self.session.0.abort)();
+        }
+    }
+
+    fn ask(&mut self, previous: Option<&History>) -> Result<Next, Failure> {
+        let Shared { program, process, options, .. } = &*self.session.0;
+        let (phase, client) = (self.phase.name(), self.number);
+        // Many languages parse JSON integers as doubles.
+        let Seed(seed) = options.seed.fork(phase).fork_index(client as u64);
+        let mut request =
+            format!(r#"{{"request":"next","phase":"{phase}","client":{client},"seed":{}"#, seed >> 11);
+        if let Some(operation) = previous.and_then(|history| history.operations().into_iter().next()) {
+            let _ = write!(
+                request,
+                r#","previous":{{"id":0,{}}}"#,
+                wire::members(&operation, &[Include::Process])
+            );
+        }
+        let answer =
+            process.lock().unwrap_or_else(PoisonError::into_inner).ask(request + "}", program.timeout)?;
+        Ok(match answer {
+            Answer { operation: Some(_), wait_ms: Some(_) } => {
+                return Err("it answered with both `operation` and `wait_ms`".to_owned().into());
+            }
+            Answer { operation: Some(operation), .. } => {
+                let op = Op::from(operation);
+                (self.last, self.attempts) = (Some(op.clone()), 1);
+                Next::Run(op)
+            }
+            Answer { wait_ms: Some(wait_ms), .. } => Next::Wait(Duration::from_millis(wait_ms)),
+            Answer { .. } => Next::Done,
+        })
+    }
+}
+
+/// Returns a history that consists of one operation.
+fn as_history(op: &Op, completion: &Event) -> History {
+    let completion = Event { index: 1, ..completion.clone() };
+    let (value, details) = (op.value.clone(), Details::new(None, op.fields.clone()));
+    History::from_validated(vec![
+        Event { index: 0, kind: EventKind::Invoke, value, details, ..completion.clone() },
+        completion,
+    ])
+}

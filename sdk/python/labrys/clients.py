@@ -1,0 +1,66 @@
+"""Turns a function into a client program. See docs/clients.md."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any, Callable, Collection
+
+
+class Request:
+    """An operation to execute. `request[name]` is a further field."""
+
+    def __init__(self, record: dict[str, Any]) -> None:
+        self.f: str = record["f"]
+        self.key: Any = record.get("key")
+        self.value: Any = record["value"]
+        self.fields: dict[str, Any] = record.get("fields", {})
+        self.process: int = record["process"]
+        self.timeout: float = record["timeout_ms"] / 1000
+
+    def __getitem__(self, name: str) -> Any:
+        return self.fields[name]
+
+
+class Result:
+    """A result with further fields: `return Result(value, etag=etag)`. The field `node` names the node that answered."""
+
+    def __init__(self, value: Any = None, **fields: Any) -> None:
+        self.value, self.fields = value, fields
+
+
+class Fail(Exception):
+    """Raise this only if the operation did not take effect and never will: `raise Fail("precondition-failed")`."""
+
+    def __init__(self, error: Any, **fields: Any) -> None:
+        super().__init__(error)
+        self.error, self.fields = error, fields
+
+
+def client(execute: Callable[[Request], Any], reads: Collection[str] = ()) -> None:
+    """Answers each operation with the result of `execute`, until standard input ends.
+
+    An exception other than `Fail` makes the outcome unknown. For the functions in `reads`, which change nothing, it is a failure.
+    """
+    replies = os.fdopen(os.dup(1), "w")
+    os.dup2(2, 1)  # Whatever `execute` prints goes to clients.log.
+    reads = {reads} if isinstance(reads, str) else set(reads)
+    logged: set[type] = set()
+    for line in sys.stdin:
+        record = json.loads(line)
+        try:
+            result = execute(Request(record))
+            result = result if isinstance(result, Result) else Result(result)
+            reply = {"type": "ok", "value": result.value, "fields": result.fields}
+        except Fail as failure:
+            reply = {"type": "fail", "error": failure.error, "fields": failure.fields}
+        except Exception as error:
+            reply = {"type": "fail" if record["f"] in reads else "info", "error": f"{type(error).__name__}: {error}"}
+            if type(error) not in logged:
+                logged.add(type(error))
+                sys.excepthook(type(error), error, error.__traceback__)
+        print(json.dumps({"id": record["id"], **reply}, allow_nan=False), file=replies, flush=True)

@@ -1,0 +1,82 @@
+//! The `conditional-write` workload: optimistic concurrency control with ETags, versions or revisions.
+//!
+//! | f | invoked with | `ok` with |
+//! | --- | --- | --- |
+//! | `get` | nil | the value and its field `etag`; nil for a missing key |
+//! | `create` | a unique value | the field `etag`, if the key was missing |
+//! | `put` | a unique value, and the field `if_match` | the field `etag`, if the key's ETag was `if_match` |
+//!
+//! A write whose condition does not hold is `fail` with `precondition-failed`. An ETag is any value that identifies one version of
+//! a key. The model is `versioned-register`.
+
+use labrys_history::{Event, EventKind, Value};
+use labrys_seed::{Rng, Seed};
+use rand::Rng as _;
+
+use super::{Workload, WorkloadOptions};
+use crate::Op;
+use crate::generator::{Context, Generator, GeneratorExt, Invocation, Peek, assign, when_free};
+
+pub(crate) const NAME: &str = "conditional-write";
+pub(crate) const ETAG: &str = "etag";
+pub(crate) const IF_MATCH: &str = "if_match";
+
+/// Number of recent ETags that a write may present.
+const RECENT_ETAGS: usize = 3;
+/// Stands in for an ETag that the client did not return. No `put` succeeds with it, so the verdict is unknown.
+const MISSING_ETAG: &str = "the-client-returned-no-etag";
+
+pub(crate) fn get() -> Op {
+    Op::new("get", Value::Nil)
+}
+
+pub(crate) fn build(options: &WorkloadOptions) -> Workload {
+    let writers = |_: &Value, seed: Seed| Writers { rng: seed.rng(), written: 0, etags: Vec::new() }.boxed();
+    options.per_key_workload(NAME, writers, |_| get())
+}
+
+/// The readers and writers of one key.
+struct Writers {
+    rng: Rng,
+    written: i64,
+    /// Newest last.
+    etags: Vec<Value>,
+}
+
+impl Writers {
+    fn next_op(&mut self) -> Op {
+        self.written += 1;
+        let value = Value::Int(self.written);
+        let put = |etag: &Value| Op::new("put", value.clone()).with_field(IF_MATCH, etag.clone());
+        match (self.rng.random_range(0..10), self.etags.last()) {
+            (0..4, _) => get(),
+            (4, _) | (_, None) => Op::new("create", value.clone()),
+            (5, _) => put(&self.etags[self.rng.random_range(0..self.etags.len())]),
+            (_, Some(newest)) => put(newest),
+        }
+    }
+}
+
+impl Generator for Writers {
+    fn peek(&mut self, context: &Context<'_>) -> Peek {
+        when_free(context)
+    }
+
+    fn take(&mut self, context: &Context<'_>) -> Invocation {
+        assign(context, self.next_op())
+    }
+
+    fn update(&mut self, _: &Context<'_>, event: &Event) {
+        let returned = event.extra().iter().find(|(name, etag)| **name == *ETAG && !etag.is_nil());
+        let etag = match returned {
+            _ if event.kind != EventKind::Ok => return,
+            Some((_, etag)) => etag.clone(),
+            None if &*event.f == "get" && !event.value.is_nil() => Value::from(MISSING_ETAG),
+            None => return,
+        };
+        if !self.etags.contains(&etag) {
+            self.etags.push(etag);
+            self.etags.drain(..self.etags.len().saturating_sub(RECENT_ETAGS));
+        }
+    }
+}

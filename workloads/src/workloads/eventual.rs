@@ -1,0 +1,214 @@
+//! The `set`, `counter` and `queue` workloads for systems that only converge, or that deliver at least once.
+//!
+//! The operations are those of [`additions`](super::additions). The final phase has two parts:
+//!
+//! 1. Through every node, each key is read until it shows everything that was acknowledged or seen elsewhere, or a queue is drained.
+//!    This repeats while it reveals something new, for at most [`WorkloadOptions::recovery_ms`].
+//! 2. Each key is read, or dequeued from, once more through every node. These operations have the field `final`, and the checkers
+//!    require them to be up to date.
+//!
+//! Half of the queues get no dequeues before the final phase, so every fault meets a backlog. A dequeue with an unknown outcome
+//! could excuse the loss of one element; these queues have none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use labrys_history::{Event, EventKind, Value};
+use labrys_seed::Seed;
+
+use super::additions::{self, COUNTER, DEQUEUE, QUEUE, SET};
+use super::{Workload, WorkloadOptions};
+use crate::Op;
+use crate::generator::{
+    BoxGenerator, GeneratorExt, Next, Thread, clients, cycle, each_thread, from_iter, in_sequence, phases,
+};
+
+/// The field that marks an operation of the second part.
+const FINAL: &str = "final";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(crate) fn set(options: &WorkloadOptions) -> Workload {
+    let operations = |_: &Value, seed| additions::mix(seed, (1, additions::read_set()), additions::add);
+    build(SET, additions::read_set(), operations, options)
+}
+
+pub(crate) fn counter(options: &WorkloadOptions) -> Workload {
+    let operations =
+        |_: &Value, seed| additions::mix(seed, (1, additions::read_counter()), additions::increment);
+    build(COUNTER, additions::read_counter(), operations, options)
+}
+
+pub(crate) fn queue(options: &WorkloadOptions) -> Workload {
+    let operations = |key: &Value, seed| match key.as_int().unwrap_or(0) % 2 {
+        0 => from_iter((1..).map(additions::enqueue)).boxed(),
+        _ => additions::mix(seed, (1, additions::dequeue()), additions::enqueue),
+    };
+    build(QUEUE, additions::dequeue(), operations, options)
+}
+
+fn build(
+    name: &str,
+    read: Op,
+    operations: fn(&Value, Seed) -> BoxGenerator,
+    options: &WorkloadOptions,
+) -> Workload {
+    let (generator, keys) = options.on_keys(name, operations);
+    let nodes = options.nodes.clamp(1, options.concurrency);
+    let last = FinalPhase {
+        read,
+        keys,
+        nodes,
+        groups: options.concurrency / nodes,
+        patience_ns: options.recovery_ms.saturating_mul(1_000_000),
+        known: Arc::default(),
+    };
+    let (during, afterwards) = (last.clone(), last.clone());
+    Workload {
+        generator: generator.inspect(move |event| during.record(event)).boxed(),
+        final_generator: Some(
+            clients(last.generator()).inspect(move |event| afterwards.record(event)).boxed(),
+        ),
+    }
+}
+
+/// What the clients have learned about one key.
+#[derive(Default)]
+struct Known {
+    /// Elements that were added to a set or read from it, or that were dequeued.
+    seen: BTreeSet<Value>,
+    /// Acknowledged elements of a queue that were not dequeued yet.
+    queued: BTreeSet<Value>,
+    unknown_dequeues: usize,
+    increments: i64,
+    highest_read: i64,
+}
+
+impl Known {
+    fn record(&mut self, event: &Event) {
+        match (event.kind, &*event.f, &event.value) {
+            (EventKind::Info, DEQUEUE, _) => self.unknown_dequeues += 1,
+            (EventKind::Invoke | EventKind::Fail | EventKind::Info, ..) | (_, _, Value::Nil) => {}
+            (_, "increment", _) => self.increments += 1,
+            (_, "read", Value::Int(total)) => self.highest_read = self.highest_read.max(*total),
+            (_, "read", elements) => {
+                self.seen.extend(elements.as_sequence().unwrap_or_default().iter().cloned())
+            }
+            (_, "enqueue", element) => {
+                self.queued.extend((!self.seen.contains(element)).then(|| element.clone()))
+            }
+            (_, _, element) => {
+                self.queued.remove(element);
+                self.seen.insert(element.clone());
+            }
+        }
+    }
+
+    /// Returns a number that grows whenever something new is learned.
+    fn progress(&self) -> i128 {
+        self.seen.len() as i128 + i128::from(self.increments.max(self.highest_read))
+    }
+
+    /// Returns whether a successful read or dequeue, which has been recorded, leaves nothing to wait for.
+    fn is_shown_by(&self, event: &Event) -> bool {
+        match (&*event.f, &event.value) {
+            (DEQUEUE, element) => element.is_nil() && self.queued.len() <= self.unknown_dequeues,
+            (_, Value::Int(total)) => *total >= self.increments.max(self.highest_read),
+            (_, elements) => elements.as_sequence().unwrap_or_default().len() >= self.seen.len(),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Shared {
+    by_key: BTreeMap<i64, Known>,
+    /// Set by the first operation of the final phase. Each newly dequeued element extends it, so that a long queue is drained.
+    deadline_ns: Option<u64>,
+    is_overdue: bool,
+}
+
+#[derive(Clone)]
+struct FinalPhase {
+    read: Op,
+    /// The number of keys that were used.
+    keys: Arc<AtomicI64>,
+    /// Thread `t` uses node `t % nodes`, so each group of `nodes` consecutive threads reaches them all.
+    nodes: usize,
+    groups: usize,
+    patience_ns: u64,
+    known: Arc<Mutex<Shared>>,
+}
+
+impl FinalPhase {
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record(&self, event: &Event) {
+        let mut shared = self.lock();
+        let known = shared.by_key.entry(event.key.as_ref().and_then(Value::as_int).unwrap_or(0)).or_default();
+        let queued = known.queued.len();
+        known.record(event);
+        if known.queued.len() < queued {
+            shared.deadline_ns = None;
+        }
+    }
+
+    fn generator(self) -> BoxGenerator {
+        let (this, mut last_progress) = (self.clone(), None);
+        let rounds = cycle(move |_| {
+            let (progress, is_overdue) = {
+                let shared = this.lock();
+                (shared.by_key.values().map(Known::progress).sum::<i128>(), shared.is_overdue)
+            };
+            let is_settled = last_progress.replace(progress) == Some(progress);
+            if is_settled || is_overdue {
+                from_iter([]).boxed()
+            } else {
+                this.on_each_thread(FinalPhase::settle)
+            }
+        });
+        phases(vec![rounds.boxed(), self.on_each_thread(FinalPhase::confirm)]).boxed()
+    }
+
+    /// Divides the keys among the groups, and runs `make` on every thread with the keys of its group.
+    fn on_each_thread(&self, make: fn(FinalPhase, Vec<i64>) -> BoxGenerator) -> BoxGenerator {
+        let this = self.clone();
+        let of_thread = move |thread| {
+            let group = if let Thread::Client(number) = thread { number / this.nodes } else { this.groups };
+            let keys =
+                (0..this.keys.load(Ordering::SeqCst)).filter(|key| *key as usize % this.groups == group);
+            make(this.clone(), keys.collect())
+        };
+        each_thread(of_thread).boxed()
+    }
+
+    fn settle(self, mut keys: Vec<i64>) -> BoxGenerator {
+        let next = move |now_ns: u64, previous: Option<&Event>| {
+            let mut shared = self.lock();
+            shared.is_overdue |=
+                now_ns >= *shared.deadline_ns.get_or_insert(now_ns.saturating_add(self.patience_ns));
+            if let Some((event, key)) = previous.zip(keys.last()) {
+                let is_ok = event.kind == EventKind::Ok;
+                if is_ok && shared.by_key.entry(*key).or_default().is_shown_by(event) {
+                    keys.pop();
+                } else if !(is_ok && *event.f == *DEQUEUE && !event.value.is_nil()) {
+                    // Try the other keys meanwhile.
+                    keys.rotate_right(1);
+                    return Next::Wait(POLL_INTERVAL);
+                }
+            }
+            match keys.last() {
+                Some(&key) if !shared.is_overdue => Next::Run(self.read.clone().on_key(Value::Int(key))),
+                _ => Next::Done,
+            }
+        };
+        in_sequence(next).boxed()
+    }
+
+    fn confirm(self, keys: Vec<i64>) -> BoxGenerator {
+        let read = self.read.with_field(FINAL, Value::Bool(true));
+        from_iter(keys.into_iter().map(move |key| read.clone().on_key(Value::Int(key)))).boxed()
+    }
+}
