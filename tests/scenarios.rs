@@ -144,8 +144,8 @@ fn last_write_wins_loses_a_write_when_a_clock_is_ahead() {
 
 #[requires("python3")]
 #[test]
-fn an_oracle_that_saves_its_current_value_repeats_timestamps() {
-    fails_and_its_control_passes("timestamps-after-failover", "INVALID unique-ids");
+fn a_scenario_brings_its_own_workload_and_finds_a_lost_record() {
+    fails_and_its_control_passes("record-append", "Lost record: ");
 }
 
 #[test]

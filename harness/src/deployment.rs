@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use labrys_nemesis::{DiskKind, Family, LIBFAKETIME_FIX, RunTag, find_libfaketime};
 use labrys_testbed::disks::{DISK_PROCESS, Disks, disk_program};
 use labrys_testbed::supervisor::TestNamespaces;
@@ -41,8 +41,6 @@ impl Deployment {
             );
         }
         let run_tag: RunTag = format!("{:x}", config.seed.0).parse()?;
-        let unpacked = system.unpacked(&directory.system());
-        let system = &unpacked.with_context(|| directory.system().display().to_string())?;
         // Also look up the programs of clients and commands, to report a missing one before anything starts.
         let program: PathBuf = match find_programs(system) {
             // An attached cluster's program need not be installed on this machine.

@@ -106,8 +106,12 @@ async fn run_unmasked(
 ) -> Result<RunOutcome> {
     tracing::info!("{}", Phase::SettingUp);
     progress.send_modify(|progress| progress.phase = Phase::SettingUp);
-    let workload = tokio::task::block_in_place(|| Source::load(&config.workload))?;
-    let Model { name, checkers } = tokio::task::block_in_place(|| Model::load(config.checked_by()))?;
+    let unpacked = system.unpacked(&directory.system());
+    let system = &unpacked.with_context(|| directory.system().display().to_string())?;
+    let located = |name: &str| name.replace("{system}", &system.directory.to_string_lossy());
+    let workload = tokio::task::block_in_place(|| Source::load(&located(&config.workload)))?;
+    let Model { name, checkers } =
+        tokio::task::block_in_place(|| Model::load(&located(config.checked_by())))?;
     // A workload's file may name a built-in model.
     let config = &TestConfig { model: name, ..config.clone() };
     let mut deployment =
