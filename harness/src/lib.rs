@@ -3,13 +3,13 @@
 //! The modules form layers. Each one imports only those listed before it.
 //!
 //! - [`config`]: the options of a test. [`memory`]: the memory limit of this process. [`progress`]: progress reports.
-//! - [`run_directory`]: the files of a run. [`interrupt`]: signals that stop a run early.
+//! - [`interrupt`]: signals that stop a run early.
 //! - [`interpreter`]: executes the operations that generators produce, and records them.
 //! - [`workload`]: loads the workload, which may be a program.
 //! - [`system`]: describes, starts, observes and stops the system under test.
 //! - [`faults`]: plans faults and drives the nemesis.
 //! - [`swarm`]: randomizes unset options from the seed. [`doctor`]: checks this machine's prerequisites.
-//! - [`verdict`]: checks the history of a run.
+//! - [`verdict`]: checks the history of a run. [`run_directory`]: the files of a run.
 //! - [`runner`]: wires all of this together.
 //!
 //! The machines are in `labrys-testbed`, the checkers in `labrys-checker`, and the reports in `labrys-reports`.

@@ -1,5 +1,6 @@
 //! The nemesis as a child process.
 
+use std::path::Path;
 use std::io::{BufReader, ErrorKind};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -12,7 +13,6 @@ use labrys_testbed::FaultLink;
 use labrys_testbed::process::wait_for;
 
 use super::NemesisSetup;
-use crate::run_directory::RunDirectory;
 
 /// Response timeout. The nemesis's own timeouts are much shorter, and the interpreter's is slightly longer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(50);
@@ -27,11 +27,11 @@ pub(crate) struct NemesisProcess {
 
 impl NemesisProcess {
     /// Starts `labrys nemesis-process --setup FILE` from this executable, so the versions always match.
-    pub fn start(setup: &NemesisSetup, directory: &RunDirectory) -> Result<NemesisProcess> {
-        std::fs::write(directory.nemesis_setup(), serde_json::to_vec_pretty(setup)?)?;
-        let log = std::fs::File::create(directory.nemesis_log())?;
+    pub fn start(setup: &NemesisSetup, setup_file: &Path, log_file: &Path) -> Result<NemesisProcess> {
+        std::fs::write(setup_file, serde_json::to_vec_pretty(setup)?)?;
+        let log = std::fs::File::create(log_file)?;
         let mut command = Command::new("/proc/self/exe");
-        command.args(["nemesis-process", "--setup"]).arg(directory.nemesis_setup()).stderr(log);
+        command.args(["nemesis-process", "--setup"]).arg(setup_file).stderr(log);
         command.envs(labrys_sanitize::secrets::environment());
         Ok(NemesisProcess::spawn(command, RESPONSE_TIMEOUT)?)
     }
