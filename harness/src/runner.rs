@@ -554,7 +554,10 @@ fn start_nemesis(
         (Some(testbed), _) => {
             let setup =
                 NemesisSetup { run_tag: deployment.run_tag.clone(), journal, testbed: testbed.clone() };
-            Box::new(NemesisProcess::start(&setup, &directory.nemesis_setup(), &directory.nemesis_log()).context("cannot start the nemesis process")?)
+            Box::new(
+                NemesisProcess::start(&setup, &directory.nemesis_setup(), &directory.nemesis_log())
+                    .context("cannot start the nemesis process")?,
+            )
         }
         (None, Some(machines)) => Box::new(machines.agents(&deployment.run_tag, &journal)?),
         (None, None) => return Ok(None),

@@ -1,9 +1,9 @@
 //! The nemesis as a child process.
 
-use std::path::Path;
 use std::io::{BufReader, ErrorKind};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
