@@ -58,7 +58,7 @@ pub fn apply(command: Command) -> Command {
             with_catalog(with_options(sim, common, REAL_NODES_ONLY))
         })
         .mut_subcommand("shrink", |shrink| {
-            with_options(shrink, "property runs file seed defect json", &format!("{REAL_NODES_ONLY} out"))
+            with_options(shrink, "property runs budget file seed defect json", "system fail-fast out")
         })
 }
 

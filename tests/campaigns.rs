@@ -140,10 +140,10 @@ fn fail_fast_stops_at_the_first_violation_and_records_it() {
     assert!(ends.contains(&named), "the check of the whole history finds the same: {named} in {ends:?}");
 
     // Shrinking starts from the part of the run that took place.
-    let shrink = "shrink labrys-runs/latest --runs 2 --reproduction-seeds 3 --json";
+    let shrink = "shrink labrys-runs/latest --runs 2 --repeat 3 --json";
     let shrunk = common::run(directory.path(), shrink).expect_code(0).expect_words(&[" of 3 fails"]).json();
     let stopped_s = stopped[0]["time_ns"].as_f64().unwrap() / 1e9;
-    assert!(shrunk["before"]["simulated_s"].as_f64().unwrap() < stopped_s + 10.0, "{shrunk:#}");
+    assert!(shrunk["before"]["duration_s"].as_f64().unwrap() < stopped_s + 10.0, "{shrunk:#}");
     let last = common::run(directory.path(), "test labrys-runs/latest/shrunk.toml").expect_code(INVALID);
     assert!(!last.printed().contains("\nnext "), "it is shrunk already: {}", last.printed());
 }

@@ -36,8 +36,6 @@ fn invalid_values_are_usage_errors_with_a_suggestion() {
     run(directory.path(), "report .").expect_one_clear_error(USAGE, &["test.toml"]);
     run(directory.path(), "heal nowhere").expect_one_clear_error(USAGE, &["nowhere"]);
     run(directory.path(), "shrink nowhere").expect_one_clear_error(USAGE, &["nowhere", "directory of a run"]);
-    fs::write(directory.path().join("test.toml"), "system = \"redis\"\nseed = 1\n").unwrap();
-    run(directory.path(), "shrink .").expect_one_clear_error(USAGE, &["`redis`", "test.toml --repeat 5"]);
 }
 
 /// Writes a program that prints an error and fails.

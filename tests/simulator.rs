@@ -162,15 +162,10 @@ fn a_failed_run_has_a_picture_of_its_last_messages_and_a_valid_one_has_none() {
 #[test]
 fn simulator_commands_hide_and_reject_options_for_real_nodes() {
     let directory = tempfile::tempdir().unwrap();
-    for command in ["sim", "shrink"] {
-        let help = run(directory.path(), &format!("{command} --help")).expect_code(0).stdout;
-        assert!(
-            help.contains("--nemesis") && !help.contains("--hosts") && !help.contains("--testbed"),
-            "{help}"
-        );
-        run(directory.path(), &format!("{command} --seed 1 --testbed netns"))
-            .expect_one_clear_error(USAGE, &["--testbed: this command runs in the simulator"]);
-    }
+    let help = run(directory.path(), "sim --help").expect_code(0).stdout;
+    assert!(help.contains("--nemesis") && !help.contains("--hosts") && !help.contains("--testbed"), "{help}");
+    run(directory.path(), "sim --seed 1 --testbed netns")
+        .expect_one_clear_error(USAGE, &["--testbed: this command runs in the simulator"]);
     for kind in ["application-snapshot", "resource", "earthquake"] {
         sim(directory.path(), &format!("--nemesis {kind}")).expect_code(USAGE).expect_words(&[kind]);
     }

@@ -2,7 +2,7 @@
 //!
 //! A *campaign* is a set of test options; together with a seed, it determines one run. [`Runner::run_series`] runs a campaign with many
 //! [`Seeds`], on any testbed. Everything else is built on it: `labrys test --test-count`, `labrys sim`, `labrys system bugs`, and the
-//! [`gate`], which adds several campaigns and known findings. [`runs`] writes the index of many runs, and [`server`] serves it.
+//! [`gate`], which adds several campaigns and known findings. [`shrink`] minimizes a failing run. [`runs`] writes the index of many runs, and [`server`] serves it.
 //!
 //! This crate prints nothing itself: see [`Runner::log`].
 
@@ -17,10 +17,11 @@ pub mod runs;
 mod series;
 pub mod server;
 mod shard;
+pub mod shrink;
 
 pub use parallel::{in_parallel, job_count};
 pub use result::{
-    RunResult, SimulationStats, checker_of, detection_times, first_violation, size_json, violations,
+    RunResult, SimulationStats, checker_of, detection_times, first_violation, violations,
 };
 pub use runner::{Runner, configure, simulate};
 pub use series::{Seeds, Series};

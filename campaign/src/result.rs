@@ -13,7 +13,6 @@ use labrys_history::{History, ReadOptions, read_history};
 use labrys_reports::ci::{Case, Suite};
 use labrys_reports::{Inputs, RunDescription};
 use labrys_simulator::failure::Failure as Violation;
-use labrys_simulator::shrink::Size;
 use serde::{Deserialize, Serialize};
 
 use crate::files::from_here;
@@ -129,17 +128,6 @@ pub fn detection_times(runs: &[RunResult]) -> String {
 pub fn violations(verdict: &Verdict, level: Level) -> Vec<Violation> {
     let all = Violation::all(verdict).into_iter();
     all.flat_map(|violation| by_anomaly(violation, verdict, level)).collect()
-}
-
-/// Returns the size of a run before or after shrinking, as JSON.
-pub fn size_json(size: &Size) -> serde_json::Value {
-    serde_json::json!({
-        "faults": size.faults,
-        "nodes": size.nodes,
-        "clients": size.clients,
-        "operations": size.operations,
-        "simulated_s": size.simulated.as_secs_f64(),
-    })
 }
 
 /// Returns the checker or property of one of the [`violations`], without the anomaly.

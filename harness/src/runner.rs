@@ -566,7 +566,9 @@ fn start_nemesis(
     let leaders = Arc::new(move || cluster.primaries());
     let (file, seed) = (directory.schedule(), config.seed.fork("nemesis"));
     let clock = Arc::new(clock);
-    Ok(Some(FaultDriver::new(nemesis, schedule, &file, view, leaders, clock, seed)?))
+    let cluster = Arc::clone(&deployment.cluster);
+    let points = crate::faults::IoPoints::new(config, Box::new(move |nodes| cluster.io_points(nodes)));
+    Ok(Some(FaultDriver::new(nemesis, schedule, &file, view, leaders, clock, seed)?.with_io_points(points)))
 }
 
 /// Fails if the environment killed a node, unless the history shows a violation regardless.

@@ -47,12 +47,12 @@ mod trigger;
 pub use client::{ClientError, NemesisClient};
 pub use commands::{CommandLine, Commands, Failpoint, FailpointCommands, NodeCommand, NodeCommandName};
 pub use cpu_limiter::limit_cpu;
-pub use disk::{DiskError, DiskKind, Lost, errors_file, run_disk, start_disk, stop_disk};
+pub use disk::{DiskError, DiskKind, Lost, errors_file, points_file, run_disk, start_disk, stop_disk};
 pub use engine::{Engine, Programs, heal};
 pub use evidence::{Effect, Evidence, Limit, LimitMechanism, NodeFailure, Observation, Step};
 pub use faketime::{ClockMechanism, LIBFAKETIME_FIX, Libfaketime, find_libfaketime};
 pub use faults::{
-    CLIENTS, ClockChange, Cut, DiskFault, Family, Fault, Link, LinkFault, MembershipChange,
+ PointAction,    CLIENTS, ClockChange, Cut, DiskFault, Family, Fault, Link, LinkFault, MembershipChange,
     MemoryLimitRecord, Nodes, OTHER_VERSION, PartitionShape, PlannedCut, PowerLoss, ResourceFault,
     RestartData, may_have_run_out_of_memory, memory_limits_file, remove_control_groups, try_partition,
     why_unsupported_by_machine_clock,
@@ -70,5 +70,5 @@ pub use replay::{FaultList, TimedFault};
 pub use resolve::{Group, Resolver, View, resolve};
 pub use sequences::Window;
 pub use serve::{ServeConfig, ignore_terminal_signals, serve, start_high_priority_session};
-pub use target::{Target, is_reserved};
+pub use target::{Quantity, Target, is_reserved};
 pub use trigger::{Condition, Trigger, TriggerEvent};

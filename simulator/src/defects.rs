@@ -15,7 +15,7 @@ use labrys_store::raft::Defect;
 use serde::Deserialize;
 
 use crate::failure::Failure;
-use crate::shrink::simulate;
+use crate::simulate;
 
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../store/defects");
 

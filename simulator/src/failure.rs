@@ -83,7 +83,7 @@ mod tests {
     use labrys_seed::Seed;
 
     use super::*;
-    use crate::shrink::simulate;
+    use crate::simulate;
 
     #[test]
     fn names_are_complete_and_unique() {

@@ -214,7 +214,7 @@ impl World {
                 targets.into_iter().for_each(|node| self.apply_disk_fault(id, node, *fault))
             }
             Fault::Membership { change, .. } => self.change_members(*change, &targets),
-            Fault::Application { .. } | Fault::Resource { .. } | Fault::Restart { .. } => {
+            Fault::IoPoint { .. } | Fault::Application { .. } | Fault::Resource { .. } | Fault::Restart { .. } => {
                 unreachable!("rejected by configuration validation")
             }
         }
@@ -399,6 +399,7 @@ impl World {
             // Links were healed above, the operator restores membership, and the rest are not simulated.
             Fault::Partition(_)
             | Fault::Network { .. }
+            | Fault::IoPoint { .. }
             | Fault::Application { .. }
             | Fault::Membership { .. }
             | Fault::Resource { .. }

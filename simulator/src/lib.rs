@@ -13,8 +13,7 @@
 //! - [`explore`]: exhaustive model checking of a tiny cluster.
 //! - [`oracles`]: safety invariants, checked at every step.
 //! - `liveness`: progress checks after all faults are undone.
-//! - [`failure`]: how a run failed. [`mod@shrink`] minimizes a failing run. [`defects`] has the campaign that exposes each
-//!   defect.
+//! - [`failure`]: how a run failed. [`defects`] has the campaign that exposes each defect.
 //! - [`trace`]: the messages between nodes, for diagrams.
 
 mod clock;
@@ -32,10 +31,9 @@ mod node;
 pub mod oracles;
 mod run;
 pub mod scenario;
-pub mod shrink;
 pub mod trace;
 mod watches;
 mod world;
 
 pub use node::is_in_store;
-pub use run::{Ended, Simulated, run};
+pub use run::{Ended, Simulated, run, simulate};

@@ -369,3 +369,12 @@ fn record_end(world: &mut World, ended: &Ended) {
         world.record(event);
     }
 }
+
+/// The checkers' memory limit in [`simulate`]. There is no time limit, which would make results depend on the machine.
+const CHECKER_BYTES: usize = 256 << 20;
+
+/// Runs `config` with a deterministic checker budget and no trace.
+pub fn simulate(config: &TestConfig) -> anyhow::Result<Simulated> {
+    run(config, Budget::unlimited().with_memory_limit_bytes(CHECKER_BYTES), false)
+}
+

@@ -80,6 +80,10 @@ pub fn print_missing_faults(options: &TestOptions, config: &TestConfig, system: 
 
 /// After valid runs, prints what their seeds did not cover, and how to test more.
 pub fn print_coverage(options: &TestOptions, runs: &[TestConfig], system: &System) {
+    let io_points = runs.first().map(labrys_harness::faults::io_point_coverage).unwrap_or_default();
+    if !io_points.is_empty() {
+        println!("I/O points so far: {}", io_points.join(", "));
+    }
     let Some(given) = given_to_swarm(options, system) else { return };
     let not_covered = swarm::not_covered(&given, runs, &system.description);
     if !not_covered.is_empty() {
@@ -137,17 +141,16 @@ impl<'a> RecordedRun<'a> {
         Suite::of(&self.inputs(), &self.directory.history(), Some(&self.page()))
     }
 
-    /// After a violation, suggests shrinking the run if the simulator can replay it, and repeating it otherwise.
+    /// After a violation, suggests shrinking the run.
     pub fn print_next_step(&self) {
         let config = self.config;
         let is_shrunk = config.is_simulated() && config.simulation.violates.is_some();
         if self.verdict.validity != Validity::Invalid || is_shrunk {
             return;
         }
-        match can_be_simulated(config) {
-            true => println!("next    labrys shrink {}", from_here(self.directory.path())),
-            false => println!("next    labrys test {} --repeat 5", from_here(self.directory.config())),
-        }
+        let needs_real_nodes = config.system == reference_store::NAME && !can_be_simulated(config);
+        let testbed = if needs_real_nodes { format!(" --testbed {}", config.testbed) } else { String::new() };
+        println!("next    labrys shrink {}{testbed}", from_here(self.directory.path()));
     }
 
     fn inputs(&self) -> Inputs<'_> {
@@ -180,10 +183,10 @@ impl<'a> RecordedRun<'a> {
 fn can_be_simulated(config: &TestConfig) -> bool {
     let is_simulated = |scheduled: &Scheduled| match &scheduled.fault {
         Fault::Disk { fault, .. } => !fault.needs_real_nodes(),
+        Fault::IoPoint { .. } => false,
         fault => !fault.family().needs_real_nodes(),
     };
     let has_default_names = (1..).zip(config.node_names()).all(|(number, name)| name == format!("n{number}"));
-    config.system == reference_store::NAME
-        && has_default_names
+    has_default_names
         && planned(config).is_ok_and(|schedule| schedule.faults.iter().all(is_simulated))
 }

@@ -1,16 +1,18 @@
-//! `labrys shrink`: reduces a failing run to a smaller simulated run that fails the same way, and writes it to a file.
+//! `labrys shrink`: reduces a failing run to a smaller run that fails the same way, and writes it to a file.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
-use labrys_campaign::{configure, diagram, size_json};
+use labrys_campaign::shrink::real::RealRuns;
+use labrys_campaign::shrink::{Limits, Shrunk, Size, reproductions, shrink};
+use labrys_campaign::{configure, diagram};
 use labrys_harness::config::{SIMULATOR, TestConfig, TestOptions, unknown_name};
 use labrys_harness::faults::planned;
+use labrys_harness::interrupt;
 use labrys_history::{Process, ReadOptions, read_history};
 use labrys_nemesis::FaultList;
 use labrys_simulator::failure::Failure as Violation;
-use labrys_simulator::shrink::{Limits, Shrunk, Size, reproductions, shrink};
 use labrys_systems::reference_store;
 use serde_json::json;
 
@@ -23,14 +25,16 @@ use crate::progress;
 const EXAMPLES: &str = "\
 Examples:
   labrys shrink labrys-runs/latest                          write shrunk.toml into the run directory
+  labrys shrink labrys-runs/latest --budget 1h              on real nodes; run it again to resume
   labrys shrink --seed 7 --defect quorum-off-by-one         shrink this run of `labrys sim`
   labrys shrink shrunk.toml --file smaller.toml --runs 900  shrink further
 
-A real run cannot be replayed exactly, so its faults are simulated with several seeds.
-Exit codes: 0 written, 2 the run does not fail in the simulator, 254 usage error, 255 environment failure.";
+The reference store is shrunk in the simulator, unless --testbed names another. Other systems run on real nodes.
+Exit codes: 0 written, 2 the failure does not come back, 254 usage error, 255 environment failure.";
 
 const DOES_NOT_FAIL: u8 = 2;
-const REPRODUCTION_SEEDS: u64 = 20;
+const SIMULATED_REPEATS: u64 = 20;
+const REAL_REPEATS: u64 = 10;
 /// Extra time for a simulated run to reach the violation of a real one.
 const SLACK: Duration = Duration::from_secs(2);
 
@@ -45,18 +49,21 @@ pub struct Arguments {
     /// Property or checker that must still be violated [default: the first violated]
     #[arg(long, value_name = "NAME")]
     property: Option<String>,
-    /// Maximum number of simulated runs
+    /// Maximum number of runs
     #[arg(long, value_name = "N", default_value_t = Limits::default().runs,
         value_parser = at_least_one)]
     runs: u64,
-    /// Number of seeds to try for each candidate
+    /// Time to spend on real nodes
+    #[arg(long, value_name = "DURATION", default_value = "20m", value_parser = humantime::parse_duration)]
+    budget: Duration,
+    /// Number of runs for each candidate; more if a failure on real nodes is rare
     #[arg(long, value_name = "N", default_value_t = Limits::default().seeds,
         value_parser = at_least_one)]
     seeds_per_step: u64,
-    /// Number of seeds for replaying the faults of a real run, and those of the result
-    #[arg(long, value_name = "N", default_value_t = REPRODUCTION_SEEDS, value_parser = at_least_one)]
-    reproduction_seeds: u64,
-    /// Output file; its diagram is written next to it [default: RUN_DIR/shrunk.toml]
+    /// Number of runs in which the failure must come back, and for measuring the result [default: 20 simulated, 10 real]
+    #[arg(long, value_name = "N", value_parser = at_least_one)]
+    repeat: Option<u64>,
+    /// Output file [default: RUN_DIR/shrunk.toml]
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Print the result as JSON on standard output
@@ -64,20 +71,33 @@ pub struct Arguments {
     json: bool,
 }
 
-pub fn run(arguments: &Arguments) -> Outcome {
-    let (mut config, was_real) = load(arguments).map_err(Failure::usage)?;
-    let known = config.simulation.violates.clone();
-    let property = arguments.property.as_deref().or(known.as_deref());
-    property.map_or(Ok(()), check_name).map_err(Failure::usage)?;
-    let started = Instant::now();
-    if was_real {
-        let beginning = arguments.from.as_deref().and_then(|directory| until_stopped(&config, directory));
-        let candidates: Vec<&TestConfig> = beginning.iter().chain([&config]).collect();
-        let failing =
-            first_failing(&candidates, property, arguments.reproduction_seeds).map_err(Failure::of_run)?;
-        config = failing.unwrap_or(config);
+impl Arguments {
+    fn limits(&self) -> Limits {
+        Limits { runs: self.runs, seeds: self.seeds_per_step }
     }
-    let limits = Limits { runs: arguments.runs, seeds: arguments.seeds_per_step };
+
+    fn run_directory(&self) -> Option<&Path> {
+        self.from.as_deref().filter(|from| from.is_dir())
+    }
+
+    fn output(&self) -> PathBuf {
+        let default = || self.run_directory().unwrap_or(Path::new(".")).join("shrunk.toml");
+        self.file.clone().unwrap_or_else(default)
+    }
+}
+
+/// How often the shrunk run fails in the same way.
+struct Rate {
+    failed: u64,
+    runs: u64,
+}
+
+pub fn run(arguments: &Arguments) -> Outcome {
+    let file = read_options(arguments).map_err(Failure::usage)?;
+    let given = &arguments.options;
+    let system = given.system.as_ref().or(file.as_ref().and_then(|file| file.system.as_ref()));
+    let is_real = system.is_some_and(|system| system != reference_store::NAME)
+        || given.testbed.as_ref().is_some_and(|testbed| testbed != SIMULATOR);
     // Dropping an option does not change the size, so skip repeated lines.
     let mut printed = String::new();
     let mut report = |size: &Size, runs: u64| {
@@ -85,21 +105,62 @@ pub fn run(arguments: &Arguments) -> Outcome {
             eprintln!("run {runs}: {printed}");
         }
     };
-    let Some(shrunk) = shrink(&config, property, limits, &mut report).map_err(Failure::of_run)? else {
-        let what = property.map_or_else(|| "fail".to_owned(), |property| format!("violate {property}"));
-        eprintln!("labrys: nothing to shrink: the run does not {what} in the simulator");
-        return Ok(DOES_NOT_FAIL);
+    let started = Instant::now();
+    let found = match is_real {
+        true => on_real_nodes(arguments, file, &mut report)?,
+        false => in_simulator(arguments, file, &mut report)?,
     };
-    let wall_s = started.elapsed().as_secs_f64();
-    let (mut failed, bar) = (0, progress::counter(Some(arguments.reproduction_seeds), "other seeds"));
-    for (_, run) in
-        (0..arguments.reproduction_seeds).zip(reproductions(&shrunk.config, Some(&shrunk.failure.name)))
-    {
+    found.map_or(Ok(DOES_NOT_FAIL), |(shrunk, rate)| report_result(arguments, &shrunk, &rate, started.elapsed()))
+}
+
+fn on_real_nodes(
+    arguments: &Arguments,
+    file: Option<TestOptions>,
+    report: &mut dyn FnMut(&Size, u64),
+) -> Result<Option<(Shrunk, Rate)>, Failure> {
+    interrupt::install()?;
+    let options = arguments.options.clone().or(file.unwrap_or_default());
+    let config = configured(&TestOptions { swarm: Some(false), ..options }).map_err(Failure::usage)?;
+    let (runner, repeats) = (super::runner()?, arguments.repeat.unwrap_or(REAL_REPEATS));
+    let journal = arguments.output().with_extension("trials.jsonl");
+    let mut runs = RealRuns::open(&runner, &journal, arguments.budget, arguments.property.clone())?;
+    let shrunk = runs.shrink(&config, arguments.run_directory(), arguments.limits(), repeats, report);
+    let Some(shrunk) = shrunk.map_err(Failure::of_run)? else {
+        eprintln!("labrys: nothing to shrink: the failure did not come back. Try a larger --repeat or --budget");
+        return Ok(None);
+    };
+    let (failed, runs) = runs.measure(&shrunk.config, repeats);
+    Ok(Some((shrunk, Rate { failed, runs })))
+}
+
+fn in_simulator(
+    arguments: &Arguments,
+    file: Option<TestOptions>,
+    report: &mut dyn FnMut(&Size, u64),
+) -> Result<Option<(Shrunk, Rate)>, Failure> {
+    let (mut config, was_real) = simulated_config(arguments, file).map_err(Failure::usage)?;
+    let known = config.simulation.violates.clone();
+    let property = arguments.property.as_deref().or(known.as_deref());
+    property.map_or(Ok(()), check_name).map_err(Failure::usage)?;
+    let repeats = arguments.repeat.unwrap_or(SIMULATED_REPEATS);
+    if was_real {
+        let beginning = arguments.run_directory().and_then(|directory| until_stopped(&config, directory));
+        let candidates: Vec<&TestConfig> = beginning.iter().chain([&config]).collect();
+        config = first_failing(&candidates, property, repeats).map_err(Failure::of_run)?.unwrap_or(config);
+    }
+    let Some(shrunk) = shrink(&config, property, arguments.limits(), report).map_err(Failure::of_run)? else {
+        let what = property.map_or_else(|| "fail".to_owned(), |property| format!("violate {property}"));
+        let fix = if was_real { ". To shrink it on real nodes, add --testbed netns" } else { "" };
+        eprintln!("labrys: nothing to shrink: the run does not {what} in the simulator{fix}");
+        return Ok(None);
+    };
+    let (mut failed, bar) = (0, progress::counter(Some(repeats), "other seeds"));
+    for (_, run) in (0..repeats).zip(reproductions(&shrunk.config, Some(&shrunk.failure.name))) {
         failed += u64::from(run.map_err(Failure::of_run)?.is_some());
         bar.inc(1);
     }
     bar.finish_and_clear();
-    report_result(arguments, &shrunk, failed, wall_s)
+    Ok(Some((shrunk, Rate { failed, runs: repeats })))
 }
 
 /// Simulates each candidate with up to `seeds` seeds, and returns the first configuration that fails.
@@ -142,72 +203,66 @@ fn check_name(property: &str) -> anyhow::Result<()> {
     bail!("--property: {}", unknown_name("property or checker", property, &names))
 }
 
-/// Returns the run to shrink, and whether it ran on real nodes.
-fn load(arguments: &Arguments) -> anyhow::Result<(TestConfig, bool)> {
-    let (mut file, mut was_real) = (None, false);
-    if let Some(from) = &arguments.from {
-        let fix = "Give the directory of a run, or a TOML file with its options";
-        anyhow::ensure!(from.exists(), "{}: there is no such file or directory. {fix}", from.display());
-        let is_run = from.is_dir();
-        let path = if is_run { from.join("test.toml") } else { from.clone() };
-        let mut options = TestOptions::read(&path)?;
-        was_real = is_run && options.testbed.as_deref() != Some(SIMULATOR);
-        if let Some(system) = options.system.as_ref().filter(|system| *system != reference_store::NAME) {
-            bail!(
-                "{}: a run of `{system}` cannot be shrunk, because the simulator runs only `{}`. To see how often it fails: labrys test {0} --repeat 5",
-                path.display(),
-                reference_store::NAME
-            );
-        }
-        if was_real {
-            // A run without faults has no such file.
-            let schedule = from.join("schedule.jsonl");
-            options.faults = schedule.exists().then(|| FaultList::read(&schedule)).transpose()?;
-            // Plan and require no faults, even if the real run injected none.
-            options.nemesis = Some(vec!["none".to_owned()]);
-            options.require_effect = None;
-        }
-        file = Some(options);
-    }
-    let options = simulated_options(&arguments.options, file)?;
-    let seed = options
-        .seed
-        .ok_or_else(|| anyhow!("the run to shrink is missing. Add --seed U64, a run directory or a file"))?;
-    Ok((configure(&options, seed)?.0, was_real))
+/// Reads the options of the run directory or the campaign file, if one is given.
+fn read_options(arguments: &Arguments) -> anyhow::Result<Option<TestOptions>> {
+    let Some(from) = &arguments.from else { return Ok(None) };
+    let fix = "Give the directory of a run, or a TOML file with its options";
+    anyhow::ensure!(from.exists(), "{}: there is no such file or directory. {fix}", from.display());
+    Ok(Some(TestOptions::read(&if from.is_dir() { from.join("test.toml") } else { from.clone() })?))
 }
 
-/// Writes and prints the result, which fails with `failed` of the `--reproduction-seeds`.
-fn report_result(arguments: &Arguments, shrunk: &Shrunk, failed: u64, wall_s: f64) -> Outcome {
-    let directory = arguments.from.as_deref().filter(|from| from.is_dir()).unwrap_or(Path::new("."));
-    let file = arguments.file.clone().unwrap_or_else(|| directory.join("shrunk.toml"));
-    write_file(&file, shrunk.to_toml())?;
-    let picture = file.with_extension("svg");
-    diagram::draw_failure(&shrunk.config, &picture)?;
+/// Returns the run to simulate, and whether it ran on real nodes.
+fn simulated_config(arguments: &Arguments, mut file: Option<TestOptions>) -> anyhow::Result<(TestConfig, bool)> {
+    let real = arguments.run_directory().zip(file.as_mut());
+    let real = real.filter(|(_, options)| options.testbed.as_deref() != Some(SIMULATOR));
+    let was_real = real.is_some();
+    if let Some((directory, options)) = real {
+        // A run without faults has no such file.
+        let schedule = directory.join("schedule.jsonl");
+        options.faults = schedule.exists().then(|| FaultList::read(&schedule)).transpose()?;
+        // Plan and require no faults, even if the real run injected none.
+        options.nemesis = Some(vec!["none".to_owned()]);
+        options.require_effect = None;
+    }
+    Ok((configured(&simulated_options(&arguments.options, file)?)?, was_real))
+}
+
+fn configured(options: &TestOptions) -> anyhow::Result<TestConfig> {
+    let missing = || anyhow!("the run to shrink is missing. Add --seed U64, a run directory or a file");
+    Ok(configure(options, options.seed.ok_or_else(missing)?)?.0)
+}
+
+/// Writes and prints the result.
+fn report_result(arguments: &Arguments, shrunk: &Shrunk, rate: &Rate, elapsed: Duration) -> Outcome {
+    let (file, wall_s, is_simulated) = (arguments.output(), elapsed.as_secs_f64(), shrunk.config.is_simulated());
+    let how = if is_simulated { "the same faults with other seeds" } else { "repeated" };
+    let measured = format!("{how}: {} of {} runs fail in the same way", rate.failed, rate.runs);
+    write_file(&file, format!("{}\n# {measured}\n", shrunk.to_toml()))?;
+    let picture = is_simulated.then(|| file.with_extension("svg"));
+    picture.as_ref().map_or(Ok(()), |picture| diagram::draw_failure(&shrunk.config, picture))?;
     eprintln!("{}", shrunk.failure);
     eprintln!("before: {}\nafter:  {}", shrunk.before.describe(), shrunk.after.describe());
-    let end = if shrunk.is_minimal { "nothing left to try" } else { "stopped at the limit of --runs" };
-    eprintln!(
-        "{} runs in {wall_s:.1} s, {end}; written to {} and {}",
-        shrunk.runs,
-        file.display(),
-        picture.display()
-    );
-    let seeds = arguments.reproduction_seeds;
-    eprintln!("the same faults with other seeds: {failed} of {seeds} runs fail in the same way");
-    eprintln!("repeat  labrys test {}", file.display());
+    let end = match (shrunk.is_minimal, shrunk.runs >= arguments.runs) {
+        (true, _) => "nothing left to try",
+        (false, true) => "stopped at the limit of --runs",
+        (false, false) => "stopped early; run the same command to resume",
+    };
+    let drawn = picture.as_ref().map(|picture| format!(" and {}", picture.display())).unwrap_or_default();
+    eprintln!("{} runs in {wall_s:.1} s, {end}; written to {}{drawn}", shrunk.runs, file.display());
+    eprintln!("{measured}\nrepeat  labrys test {}", file.display());
     if arguments.json {
         print_json(&json!({
             "schema": 1,
             "file": file.display().to_string(),
-            "picture": picture.display().to_string(),
+            "picture": picture.map(|picture| picture.display().to_string()),
             "violates": shrunk.failure.name,
             "what": shrunk.failure.message,
-            "before": size_json(&shrunk.before),
-            "after": size_json(&shrunk.after),
+            "before": shrunk.before.to_json(),
+            "after": shrunk.after.to_json(),
             "runs": shrunk.runs,
             "is_minimal": shrunk.is_minimal,
-            "reproduced": failed,
-            "reproductions": seeds,
+            "reproduced": rate.failed,
+            "reproductions": rate.runs,
             "wall_s": wall_s,
         }))?;
     }

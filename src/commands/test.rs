@@ -135,7 +135,8 @@ pub(super) fn execute(
         true => report(&config, &record(&config, &system, None)?, json, pipeline)?,
         false => run_in_namespaces(&config, &system, json, pipeline)?,
     };
-    if exit_code == 0 {
+    // Inside the namespaces, the parent process is about to print it.
+    if exit_code == 0 && supervisor::test_namespaces()?.is_none() {
         run_output::print_coverage(options, &[config], &system);
     }
     Ok(exit_code)

@@ -11,7 +11,7 @@ use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_seed::Seed;
 use labrys_simulator::failure::Failure as Violation;
-use labrys_simulator::shrink::{Limits, shrink};
+use crate::shrink::{Limits, shrink};
 
 use super::GateFile;
 use super::findings::signature;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use labrys_harness::config::{ConfigError, TestOptions};
 use labrys_seed::Seed;
-use labrys_simulator::shrink::Limits;
+use crate::shrink::Limits;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};

@@ -46,7 +46,7 @@ impl TestConfig {
             });
         }
         let unsupported = self.faults.0.iter().position(|timed| match &timed.fault {
-            Fault::Disk { .. } => true,
+            Fault::Disk { .. } | Fault::IoPoint { .. } => true,
             Fault::PowerCut { loss, .. } => *loss != PowerLoss::Everything,
             _ => false,
         });

@@ -276,6 +276,9 @@ impl TestConfig {
             })?;
         }
         for timed in &self.faults.0 {
+            check(!self.is_simulated() || !matches!(timed.fault, Fault::IoPoint { .. }), "--faults", || {
+                "the simulator does not support `io-point`".to_owned()
+            })?;
             let Fault::Disk { fault, .. } = &timed.fault else { continue };
             check(!self.is_simulated() || !fault.needs_real_nodes(), "--faults", || {
                 format!("the simulator does not support the `disk` fault \"{fault}\"")

@@ -19,6 +19,7 @@ use labrys_testbed::{FaultLink, NetnsTestbedConfig};
 use labrys_workloads::Op;
 use serde::{Deserialize, Serialize};
 
+use super::IoPoints;
 use super::generator::{Action, operation, step_of};
 use super::link::EXIT_TIMEOUT;
 use crate::interpreter::{EventSink, NemesisDriver};
@@ -102,6 +103,7 @@ pub struct FaultDriver {
     planned: Arc<BTreeMap<u64, Scheduled>>,
     view: Arc<View>,
     leaders: Leaders,
+    io_points: Option<Arc<IoPoints>>,
     clock: Arc<dyn Clock>,
     /// Descriptions of the active faults, by ID.
     active: Arc<Mutex<BTreeMap<u64, String>>>,
@@ -134,9 +136,15 @@ impl FaultDriver {
             planned: Arc::new(schedule.faults.iter().map(|fault| (fault.id, fault.clone())).collect()),
             view: Arc::new(view),
             leaders,
+            io_points: None,
             clock,
             active: Arc::default(),
         })
+    }
+
+    /// Lets `points` choose the I/O points of faults that name none.
+    pub(crate) fn with_io_points(self, points: IoPoints) -> FaultDriver {
+        FaultDriver { io_points: Some(Arc::new(points)), ..self }
     }
 
     /// Returns descriptions of the active faults, in ID order.
@@ -156,7 +164,9 @@ impl FaultDriver {
             Some(injected) => injected.resolved.clone(),
             None => {
                 let view = View { leaders: (self.leaders)(), ..View::clone(&self.view) };
-                state.resolver.resolve(planned, view)
+                let mut resolved = state.resolver.resolve(planned, view);
+                self.io_points.iter().for_each(|points| points.choose(&mut resolved));
+                resolved
             }
         };
         let outcome = match action {
@@ -240,6 +250,7 @@ impl FaultDriver {
             Err(error) => injected.errors.push(error),
         }
         lock(&self.active).remove(&id);
+        self.io_points.iter().for_each(|points| points.record(&injected));
         state.writer.append(&injected)?;
         Ok(())
     }

@@ -7,6 +7,7 @@
 mod budget;
 mod driver;
 mod generator;
+mod io_points;
 mod link;
 mod planned;
 
@@ -14,4 +15,6 @@ pub(crate) use budget::OutageBudget;
 pub use driver::{FaultDriver, NemesisSetup, describe};
 pub use generator::{Action, PlannedFaults, Signals, SkippedFaults, operation, step_of};
 pub(crate) use link::NemesisProcess;
+pub(crate) use io_points::IoPoints;
+pub use io_points::io_point_coverage;
 pub use planned::{coverage, planned, unplanned_faults, without_unplanned_faults};

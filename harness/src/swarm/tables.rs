@@ -134,6 +134,8 @@ pub const KINDS: &[(Family, u32, &[(u32, &str)])] = &[
     ),
     (Family::Clock, 80, &[(1, "clock-partitioned")]),
     (Family::Clock, 50, &[(2, "clock"), (2, "clock-jump"), (2, "clock-skew"), (1, "clock-strobe")]),
+    // A system that tolerates power cuts tolerates them at any moment.
+    (Family::PowerCut, 50, &[(1, "disk-point-kill:all"), (1, "disk-point-power-cut:all")]),
     (Family::Disk, 60, &[(1, "disk-error-power-cut")]),
     (Family::Disk, 50, &[(2, "disk"), (2, "disk-slow:all"), (1, "disk-slow:leader")]),
     (Family::Application, 30, &[(1, "application"), (1, "application-failpoint")]),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::Result;
 use labrys_nemesis::{
     DaemonSpec, DiskError, Host, HostError, MemoryLimitRecord, ProcessIdentity, ProcessState, Signal,
-    errors_file, may_have_run_out_of_memory, memory_limits_file,
+    errors_file, may_have_run_out_of_memory, memory_limits_file, points_file,
 };
 use labrys_testbed::lifecycle::{self, DaemonExit, lines_of, read_if_present};
 use labrys_testbed::process::wait_for;
@@ -146,8 +146,15 @@ impl Processes {
         for exit in &mut exits {
             exit.expected |= self.ended_by_failpoint(exit);
         }
+        let is_unexplained_kill = |exit: &DaemonExit| !exit.expected && exit.killed_by == Some(nix::libc::SIGKILL);
+        if exits.iter().any(is_unexplained_kill) {
+            let killed = self.processes_hit_by_disk(node, true)?;
+            for exit in &mut exits {
+                exit.expected |= is_unexplained_kill(exit) && killed.contains(&exit.process.pid);
+            }
+        }
         if exits.iter().any(|exit| self.may_be_disk_exit(exit)) {
-            let met = self.processes_with_disk_errors(node)?;
+            let met = self.processes_hit_by_disk(node, false)?;
             let ended = exits.iter().map(|exit| exit.process);
             let daemons: BTreeSet<i32> = ended.chain(host.daemon()?).map(|daemon| daemon.pid).collect();
             // A disk error in one of the daemon's children counts as the daemon's own.
@@ -182,12 +189,19 @@ impl Processes {
         exit.exit_code.map_or(self.exits.disk.is_none(), |code| self.exits.allows_disk_exit(code))
     }
 
-    /// Returns the processes that received injected errors or corrupt data from the node's disk.
-    fn processes_with_disk_errors(&self, node: usize) -> Result<BTreeSet<i32>> {
+    /// Returns the I/O points that the node has reached; none if its disk's list cannot be read.
+    pub fn io_points(&self, node: usize) -> Vec<String> {
+        let NodeProcess { host, spec, .. } = &self.nodes[node];
+        let list = spec.disk_file.as_ref().and_then(|file| read_if_present(host.as_ref(), &points_file(file)).ok());
+        String::from_utf8_lossy(&list.unwrap_or_default()).lines().map(str::to_owned).collect()
+    }
+
+    /// Returns the processes that the node's disk has killed, or else those that received injected errors or corrupt data from it.
+    fn processes_hit_by_disk(&self, node: usize, is_killed: bool) -> Result<BTreeSet<i32>> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
         let Some(command_file) = &spec.disk_file else { return Ok(BTreeSet::new()) };
         let errors = lines_of(host.as_ref(), &errors_file(command_file))?;
-        Ok(errors.into_iter().map(|error: DiskError| error.pid).collect())
+        Ok(errors.into_iter().filter(|error: &DiskError| error.is_killed == is_killed).map(|error| error.pid).collect())
     }
 
     /// Returns the processes whose memory the nemesis limited, and until when.

@@ -5,6 +5,7 @@
 //! | `disk.json` | the injectors, atomically | [`DiskCommand`]: the desired state. Removing the file stops the disk |
 //! | `disk.json.answer` | the disk, after each command | [`DiskAnswer`] |
 //! | `disk.json.errors` | the disk, line by line | [`DiskError`]: the processes that a fault has hit |
+//! | `disk.json.points` | the disk, line by line | the I/O points that the node has reached |
 //! | `disk.json.log` | the disk | its error output |
 //! | `disk.json.ext4` | the kernel | the file system image, for [`DiskKind::Ext4`] |
 
@@ -16,7 +17,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 pub use super::volume::Lost;
-use crate::faults::{DiskFault, PowerLoss};
+use crate::faults::{DiskFault, PointAction, PowerLoss};
 use crate::files::with_suffix;
 use crate::host::ProcessIdentity;
 use crate::poll::Timeouts;
@@ -82,6 +83,8 @@ pub(crate) enum DiskAction {
     },
     /// Active while it remains in the command. The seed determines the location of corruption.
     Fault { fault: DiskFault, seed: u64 },
+    /// Fires once, when the daemon or a descendant reaches the point.
+    AtPoint { point: String, action: PointAction, process: ProcessIdentity, seed: u64 },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -119,6 +122,9 @@ pub(crate) enum DiskOutcome {
 pub struct DiskError {
     pub pid: i32,
     pub fault_id: u64,
+    /// Whether the disk has killed it instead.
+    #[serde(default)]
+    pub is_killed: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -140,6 +146,11 @@ pub(crate) struct DiskAnswer {
 /// Returns the path of the disk's log of [`DiskError`]s.
 pub fn errors_file(command_file: &Path) -> PathBuf {
     with_suffix(command_file, ".errors")
+}
+
+/// Returns the path of the disk's list of I/O points, one per line.
+pub fn points_file(command_file: &Path) -> PathBuf {
+    with_suffix(command_file, ".points")
 }
 
 pub(super) fn image_file(command_file: &Path) -> PathBuf {

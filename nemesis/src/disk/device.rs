@@ -8,17 +8,21 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::time::{Duration, SystemTime};
 
 use fuser::{FileAttr, FileType, INodeNo, Request, TimeOrNow};
+use labrys_seed::Seed;
 use nix::errno::Errno;
 
 use super::corruption::CorruptedRange;
 use super::faults::{ActiveFaults, Failure, Operation};
 use super::names::Ino;
+use super::points::{self, Armed, Points};
 use super::volume::Volume;
+use crate::faults::{PointAction, PowerLoss};
 
 #[derive(Debug)]
 pub(super) struct Disk {
     pub volume: Volume,
     pub faults: ActiveFaults,
+    pub points: Points,
     /// Corrupted ranges by fault id.
     pub corrupted: BTreeMap<u64, Vec<CorruptedRange>>,
     pub syncs: u64,
@@ -31,10 +35,11 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    pub fn new(volume: Volume, faults: ActiveFaults) -> Disk {
+    pub fn new(volume: Volume, faults: ActiveFaults, points: Points) -> Disk {
         Disk {
             volume,
             faults,
+            points,
             corrupted: BTreeMap::new(),
             syncs: 0,
             without_power: BTreeSet::new(),
@@ -48,6 +53,19 @@ impl Disk {
         self.check_power()?;
         let failure = self.faults.failure(operation, request.pid());
         failure.map_or(Ok(()), |failure| Err(failure.errno().into()))
+    }
+
+    /// Kills the daemon at an I/O point, and cuts the power if the fault asks for it.
+    pub fn crash(&mut self, fault_id: u64, armed: &Armed) {
+        self.faults.record_kill(fault_id, armed.process.pid);
+        points::kill_tree(armed.process);
+        if armed.action == PointAction::PowerCut {
+            self.without_power.insert(fault_id);
+            self.losses += 1;
+            if let Err(error) = self.volume.lose_power(PowerLoss::Reordered, &mut Seed(armed.seed).rng()) {
+                eprintln!("cannot cut the power for fault {fault_id}: {error}");
+            }
+        }
     }
 
     /// Fails without power: requests of the dying process must not take effect after the cut.

@@ -93,16 +93,20 @@ impl ActiveFaults {
 
     pub fn record_hit(&mut self, fault_id: u64, thread: u32) {
         self.count(fault_id);
-        self.log_process(fault_id, thread);
+        self.log_process(DiskError { pid: process_of(thread), fault_id, is_killed: false });
     }
 
-    fn count(&mut self, fault_id: u64) {
+    pub fn record_kill(&mut self, fault_id: u64, pid: i32) {
+        self.count(fault_id);
+        self.log_process(DiskError { pid, fault_id, is_killed: true });
+    }
+
+    pub fn count(&mut self, fault_id: u64) {
         *self.operations.entry(fault_id).or_default() += 1;
     }
 
     /// Logs the process before it sees the error, and thus before it can exit because of it.
-    fn log_process(&mut self, fault_id: u64, thread: u32) {
-        let error = DiskError { pid: process_of(thread), fault_id };
+    fn log_process(&mut self, error: DiskError) {
         if self.affected.insert(error) {
             let line = serde_json::to_string(&error).unwrap_or_default() + "\n";
             if let Err(error) = self.errors.write_all(line.as_bytes()) {

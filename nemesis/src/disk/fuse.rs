@@ -17,6 +17,7 @@ use super::corruption;
 use super::device::Disk;
 use super::faults::ActiveFaults;
 use super::mount::{Mounted, Shared, lock};
+use super::points::{Armed, Points};
 use super::process::Backend;
 use super::volume::Volume;
 
@@ -29,8 +30,8 @@ pub(super) struct Fuse {
 }
 
 impl Fuse {
-    /// Mounts the disk over `directory`. Affected processes are appended to `errors`.
-    pub fn mount(directory: &Path, is_journaled: bool, errors: File) -> io::Result<Fuse> {
+    /// Mounts the disk over `directory`. Affected processes are appended to `errors`, and I/O points to `points`.
+    pub fn mount(directory: &Path, is_journaled: bool, errors: File, points: File) -> io::Result<Fuse> {
         let mut options = OpenOptions::new();
         let flags = nix::fcntl::OFlag::O_PATH | nix::fcntl::OFlag::O_DIRECTORY;
         let opened = options.read(true).custom_flags(flags.bits()).open(directory)?;
@@ -38,7 +39,7 @@ impl Fuse {
         let underneath = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
         let mut volume = Volume::open(&underneath)?;
         volume.is_journaled = is_journaled;
-        let disk = Disk::new(volume, ActiveFaults::new(errors));
+        let disk = Disk::new(volume, ActiveFaults::new(errors), Points::new(points));
         let disk = Arc::new(Shared { disk: Mutex::new(disk), lost: Condvar::new() });
 
         let mut config = Config::default();
@@ -114,6 +115,11 @@ impl Disk {
                     },
                 )
             }
+            DiskAction::AtPoint { point, action, process, seed } => {
+                let armed = Armed { point: point.clone(), action: *action, process: *process, seed: *seed };
+                self.points.armed.insert(fault_id, armed);
+                Ok(DiskOutcome::Holds)
+            }
             DiskAction::Fault { fault, .. } => {
                 self.faults.holding.insert(fault_id, *fault);
                 Ok(DiskOutcome::Holds)
@@ -124,7 +130,11 @@ impl Disk {
 
     fn end(&mut self, fault_id: u64, changed: &mut BTreeSet<u64>) {
         self.faults.end(fault_id);
-        self.without_power.remove(&fault_id);
+        self.points.armed.remove(&fault_id);
+        if self.without_power.remove(&fault_id) {
+            // A cut at an I/O point happens inside a request, where the kernel's cache cannot be invalidated.
+            changed.extend(self.volume.files().into_iter().map(|(ino, _)| ino));
+        }
         let Some(pieces) = self.corrupted.remove(&fault_id) else { return };
         changed.extend(pieces.iter().map(|piece| piece.ino));
         if let Err(error) = corruption::restore(&mut self.volume, &pieces) {

@@ -19,6 +19,7 @@ mod faults;
 mod fuse;
 mod mount;
 mod names;
+mod points;
 mod process;
 mod remote;
 mod unsynced;
@@ -28,7 +29,7 @@ mod volume;
 mod tests;
 
 pub(crate) use command::{DiskAction, DiskAnswer, DiskOutcome};
-pub use command::{DiskError, DiskKind, Lost, errors_file};
+pub use command::{DiskError, DiskKind, Lost, errors_file, points_file};
 pub use process::run_disk;
 pub(crate) use remote::DiskClient;
 pub use remote::{start_disk, stop_disk};

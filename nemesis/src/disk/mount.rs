@@ -5,6 +5,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -17,6 +18,10 @@ use nix::errno::Errno;
 
 use super::device::{Disk, Sync};
 use super::faults::Operation;
+use super::points;
+use crate::faults::PointAction;
+
+const POINT_DELAY: Duration = Duration::from_millis(500);
 
 /// TTL of names and attributes in the kernel's cache.
 const NO_CACHE: Duration = Duration::ZERO;
@@ -46,6 +51,40 @@ macro_rules! answer {
 }
 
 impl Mounted {
+    /// Performs a durable operation on an inode, or on a name in it, and fires the fault that waits at this I/O point.
+    #[allow(clippy::disallowed_methods, reason = "the delay is the fault")]
+    fn at_point<T>(
+        &self,
+        request: &Request,
+        (operation, ino, name): (&str, INodeNo, Option<&OsStr>),
+        perform: impl FnOnce(&mut Disk) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut disk = lock(&self.0);
+        let mut path = PathBuf::from(disk.volume.name(ino.0));
+        path.extend(name);
+        let point = points::name(operation, &path.to_string_lossy());
+        let Some((fault_id, armed)) = disk.points.reach(&point, request.pid()) else { return perform(&mut disk) };
+        match armed.action {
+            PointAction::Error => {
+                disk.faults.record_hit(fault_id, request.pid());
+                Err(Errno::EIO.into())
+            }
+            PointAction::Delay => {
+                disk.faults.count(fault_id);
+                drop(disk);
+                std::thread::sleep(POINT_DELAY);
+                perform(&mut lock(&self.0))
+            }
+            PointAction::Kill | PointAction::PowerCut => {
+                let done = perform(&mut disk);
+                disk.crash(fault_id, &armed);
+                // Ends the delayed syncs, which keep the process from dying.
+                self.0.lost.notify_all();
+                done
+            }
+        }
+    }
+
     /// Completes a sync after its delay, or at a power cut.
     fn answer_sync(&self, started: io::Result<(Sync, u64)>, reply: ReplyEmpty) {
         answer!(reply, started, (sync, sync_delay_ms) => {
@@ -101,32 +140,36 @@ impl Filesystem for Mounted {
         _: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
+        let resize = |size| self.at_point(request, ("truncate", ino, None), |disk| disk.resize(request, ino.0, size));
+        let resized = size.map_or(Ok(()), resize);
         let mut disk = lock(&self.0);
-        let resized = size.map_or(Ok(()), |size| disk.resize(request, ino.0, size));
         let done = resized.and_then(|()| disk.set_attributes(ino.0, mode, (uid, gid), (atime, mtime)));
         let done = done.and_then(|()| disk.attributes(ino.0));
         answer!(reply, done, found => reply.attr(&NO_CACHE, &found));
     }
 
     fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, _: u32, _: u32, reply: ReplyEntry) {
-        let mut disk = lock(&self.0);
-        let created = disk.refuse(Operation::Grow, request);
-        let created = created.and_then(|()| disk.volume.make_directory(parent.0, name));
-        let created = created.and_then(|ino| disk.attributes(ino));
+        let created = self.at_point(request, ("mkdir", parent, Some(name)), |disk| {
+            disk.refuse(Operation::Grow, request)?;
+            let ino = disk.volume.make_directory(parent.0, name)?;
+            disk.attributes(ino)
+        });
         answer!(reply, created, created => reply.entry(&NO_CACHE, &created, Generation(0)));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let mut disk = lock(&self.0);
-        let done = disk.refuse(Operation::Write, request);
-        let done = done.and_then(|()| disk.volume.remove_file(parent.0, name));
+        let done = self.at_point(request, ("unlink", parent, Some(name)), |disk| {
+            disk.refuse(Operation::Write, request)?;
+            disk.volume.remove_file(parent.0, name)
+        });
         answer!(reply, done, () => reply.ok());
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let mut disk = lock(&self.0);
-        let done = disk.refuse(Operation::Write, request);
-        let done = done.and_then(|()| disk.volume.remove_directory(parent.0, name));
+        let done = self.at_point(request, ("unlink", parent, Some(name)), |disk| {
+            disk.refuse(Operation::Write, request)?;
+            disk.volume.remove_directory(parent.0, name)
+        });
         answer!(reply, done, () => reply.ok());
     }
 
@@ -140,16 +183,17 @@ impl Filesystem for Mounted {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        let mut disk = lock(&self.0);
-        let is_taken = || disk.volume.lookup(new_parent.0, new_name).is_ok();
-        let refused = match flags {
-            flags if flags.is_empty() => Ok(()),
-            RenameFlags::RENAME_NOREPLACE if is_taken() => Err(Errno::EEXIST.into()),
-            RenameFlags::RENAME_NOREPLACE => Ok(()),
-            _ => Err(Errno::EINVAL.into()),
-        };
-        let done = refused.and_then(|()| disk.refuse(Operation::Write, request));
-        let done = done.and_then(|()| disk.volume.rename((parent.0, name), (new_parent.0, new_name)));
+        let done = self.at_point(request, ("rename", new_parent, Some(new_name)), |disk| {
+            let is_taken = || disk.volume.lookup(new_parent.0, new_name).is_ok();
+            match flags {
+                flags if flags.is_empty() => {}
+                RenameFlags::RENAME_NOREPLACE if is_taken() => return Err(Errno::EEXIST.into()),
+                RenameFlags::RENAME_NOREPLACE => {}
+                _ => return Err(Errno::EINVAL.into()),
+            }
+            disk.refuse(Operation::Write, request)?;
+            disk.volume.rename((parent.0, name), (new_parent.0, new_name))
+        });
         answer!(reply, done, () => reply.ok());
     }
 
@@ -168,10 +212,12 @@ impl Filesystem for Mounted {
         _: i32,
         reply: ReplyCreate,
     ) {
-        let mut disk = lock(&self.0);
-        let created = disk.refuse(Operation::Grow, request);
-        let created = created.and_then(|()| disk.volume.create(parent.0, name, mode & !umask & 0o7777));
-        let created = created.and_then(|ino| disk.volume.open_file(ino).and_then(|()| disk.attributes(ino)));
+        let created = self.at_point(request, ("create", parent, Some(name)), |disk| {
+            disk.refuse(Operation::Grow, request)?;
+            let ino = disk.volume.create(parent.0, name, mode & !umask & 0o7777)?;
+            disk.volume.open_file(ino)?;
+            disk.attributes(ino)
+        });
         answer!(reply, created, created => {
             reply.created(&NO_CACHE, &created, Generation(0), FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
         });
@@ -204,7 +250,7 @@ impl Filesystem for Mounted {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let written = lock(&self.0).write(request, ino.0, offset, data);
+        let written = self.at_point(request, ("write", ino, None), |disk| disk.write(request, ino.0, offset, data));
         answer!(reply, written, bytes => reply.written(bytes));
     }
 
@@ -227,12 +273,12 @@ impl Filesystem for Mounted {
     }
 
     fn fsync(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let started = lock(&self.0).begin_sync(request, ino.0);
+        let started = self.at_point(request, ("sync", ino, None), |disk| disk.begin_sync(request, ino.0));
         self.answer_sync(started, reply);
     }
 
     fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let started = lock(&self.0).begin_directory_sync(request, ino.0);
+        let started = self.at_point(request, ("sync", ino, None), |disk| disk.begin_directory_sync(request, ino.0));
         self.answer_sync(started, reply);
     }
 

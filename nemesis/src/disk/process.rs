@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::command::{DiskAnswer, DiskCommand, DiskKind, errors_file};
+use super::command::{DiskAnswer, DiskCommand, DiskKind, errors_file, points_file};
 use super::ext4::Ext4;
 use super::fuse::Fuse;
 use crate::cpu_limiter::this_process;
@@ -57,10 +57,11 @@ fn mount(
     command_file: &Path,
     DiskCommand { directory, kind, .. }: &DiskCommand,
 ) -> io::Result<Box<dyn Backend>> {
-    let errors = OpenOptions::new().create(true).append(true).open(errors_file(command_file))?;
+    let append = |path| OpenOptions::new().create(true).append(true).open(path);
+    let (errors, points) = (append(errors_file(command_file))?, append(points_file(command_file))?);
     match kind {
         DiskKind::Fuse | DiskKind::Journaled => {
-            let disk = Fuse::mount(directory, *kind == DiskKind::Journaled, errors);
+            let disk = Fuse::mount(directory, *kind == DiskKind::Journaled, errors, points);
             let failed = |error: io::Error| format!("cannot mount a FUSE file system: {error}");
             Ok(Box::new(disk.map_err(|error| io::Error::other(failed(error)))?))
         }

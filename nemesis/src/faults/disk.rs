@@ -18,6 +18,7 @@ use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};
 
 use super::injector::{Injector, Node, StepError, StepResult};
+use super::io_point::{self, PointAction};
 use super::network::MAX_DELAY_MS;
 use super::resource::is_suspended;
 use super::{Fault, not_in};
@@ -138,6 +139,10 @@ pub(super) const KINDS: &[KindSpec] = &[
         "a file of one node is truncated: even a correct store may fail; never on a majority in one run",
         |_, chooser| disk(chooser.or(Target::One), DiskFault::Truncate),
     ),
+    KindSpec::new("disk-point-kill", "nodes are killed at each distinct write, sync or rename in turn (real nodes only)", |rng, chooser| io_point::plan(PointAction::Kill, rng, chooser)),
+    KindSpec::new("disk-point-power-cut", "nodes lose power at each distinct write, sync or rename in turn (real nodes only)", |rng, chooser| io_point::plan(PointAction::PowerCut, rng, chooser)),
+    KindSpec::new("disk-point-error", "each distinct write, sync or rename in turn fails on a minority (real nodes only)", |rng, chooser| io_point::plan(PointAction::Error, rng, chooser)),
+    KindSpec::new("disk-point-delay", "each distinct write, sync or rename in turn is delayed (real nodes only)", |rng, chooser| io_point::plan(PointAction::Delay, rng, chooser)),
 ];
 
 fn any_disk(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {
@@ -214,7 +219,7 @@ impl Injector for Disk {
 /// Waits until a daemon that got an error has either exited or completed another sync, so that undo knows whether to restart it.
 /// Gives up after a fifth of the usual timeout, to avoid delaying other faults. Does not wait for a daemon that was not hit or is
 /// suspended.
-fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> StepResult {
+pub(super) fn wait_for_exit_or_progress(node: &Node<'_>, since: &DiskAnswer) -> StepResult {
     let disk = remote(node)?;
     let met = disk.met(node.fault_id())?;
     let timeouts = Timeouts { settle_ms: node.engine.timeouts.settle_ms / 5, ..node.engine.timeouts };

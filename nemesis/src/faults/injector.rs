@@ -293,7 +293,7 @@ impl<'a> Node<'a> {
 
     /// Returns whether another fault affects the node's disk, which may make a restarted daemon exit at once.
     pub fn has_disk_fault(&self) -> bool {
-        self.others().any(|other| matches!(other.resolved, Fault::Disk { .. }))
+        self.others().any(|other| matches!(other.resolved, Fault::Disk { .. } | Fault::IoPoint { .. }))
     }
 
     /// Returns whether the daemon must be alive after this fault is undone.

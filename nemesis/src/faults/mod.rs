@@ -10,6 +10,7 @@ mod clock;
 mod disk;
 mod failpoint;
 pub(crate) mod injector;
+mod io_point;
 mod kill;
 mod links;
 mod membership;
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 pub use self::clock::{ClockChange, why_unsupported_by_machine_clock};
 pub use self::disk::DiskFault;
 use self::injector::{Injector, Node};
+pub use self::io_point::PointAction;
 pub use self::links::try_partition;
 pub use self::membership::MembershipChange;
 pub use self::network::LinkFault;
@@ -84,6 +86,13 @@ pub enum Fault<On: Stage = Target> {
     Clock { target: On, change: ClockChange },
     /// Disks fail, fill up, slow down or corrupt data.
     Disk { target: On, fault: DiskFault },
+    /// Something happens at one durable operation of the daemon, such as `rename snap/#.snap`. Without a point, the harness chooses.
+    IoPoint {
+        target: On,
+        action: PointAction,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        point: Option<String>,
+    },
     /// Nodes run a command, which is undone at the end if it can be.
     Application { target: On, command: NodeCommandName },
     /// The cluster's membership or leader changes.
@@ -120,6 +129,7 @@ pub(crate) fn injector_of(node: &Node<'_>) -> &'static dyn Injector {
         Fault::PowerCut { .. } => &power_cut::PowerCut,
         Fault::Clock { .. } => clock::injector_of(node),
         Fault::Disk { .. } => &disk::Disk,
+        Fault::IoPoint { .. } => &io_point::IoPoint,
         fault if fault.is_failpoint() => &failpoint::Failpoints,
         Fault::Application { .. } => &application::Application,
         Fault::Membership { .. } => &membership::Membership,
@@ -195,7 +205,7 @@ impl<On: Stage> Fault<On> {
             Fault::PowerCut { .. } => Family::PowerCut,
             Fault::Network { .. } => Family::Network,
             Fault::Clock { .. } => Family::Clock,
-            Fault::Disk { .. } => Family::Disk,
+            Fault::Disk { .. } | Fault::IoPoint { .. } => Family::Disk,
             Fault::Application { .. } => Family::Application,
             Fault::Membership { .. } => Family::Membership,
             Fault::Resource { .. } => Family::Resource,
@@ -221,6 +231,7 @@ impl<On: Stage> Fault<On> {
             Fault::Network { target, fault } => Fault::Network { target: chooser(target), fault },
             Fault::Clock { target, change } => Fault::Clock { target: chooser(target), change },
             Fault::Disk { target, fault } => Fault::Disk { target: chooser(target), fault },
+            Fault::IoPoint { target, action, point } => Fault::IoPoint { target: chooser(target), action, point },
             Fault::Application { target, command } => Fault::Application { target: chooser(target), command },
             Fault::Membership { target, change } => Fault::Membership { target: chooser(target), change },
             Fault::Resource { target, fault } => Fault::Resource { target: chooser(target), fault },
@@ -238,6 +249,7 @@ impl<On: Stage> Fault<On> {
             | Fault::Network { target, .. }
             | Fault::Clock { target, .. }
             | Fault::Disk { target, .. }
+            | Fault::IoPoint { target, .. }
             | Fault::Application { target, .. }
             | Fault::Membership { target, .. }
             | Fault::Resource { target, .. }
@@ -303,6 +315,7 @@ impl Fault<Nodes> {
             self,
             Fault::Kill { .. }
                 | Fault::PowerCut { .. }
+                | Fault::IoPoint { action: PointAction::Kill | PointAction::PowerCut, .. }
                 | Fault::Restart {
                     data: RestartData::Empty | RestartData::Intact | RestartData::OtherVersion,
                     ..
@@ -333,6 +346,9 @@ impl fmt::Display for Fault<Nodes> {
             Fault::Network { fault, .. } => fault,
             Fault::Clock { change, .. } => change,
             Fault::Disk { fault, .. } => fault,
+            Fault::IoPoint { action, point, .. } => {
+                return write!(formatter, " ({action} at {})", point.as_deref().unwrap_or("no known point"));
+            }
             Fault::Application { command, .. } => command,
             Fault::Membership { change, .. } => change,
             // Omit the default.

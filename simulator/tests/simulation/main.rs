@@ -5,7 +5,6 @@ mod exploration;
 mod runs;
 mod scenarios;
 mod schedules;
-mod shrink;
 mod workloads;
 
 use std::path::Path;

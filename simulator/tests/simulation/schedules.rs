@@ -10,7 +10,7 @@ use labrys_checker::verdict::Validity;
 use labrys_harness::config::TestOptions;
 use labrys_seed::Seed;
 use labrys_simulator::failure::Failure;
-use labrys_simulator::shrink::simulate;
+use labrys_simulator::simulate;
 
 /// Maximum number of faults in a schedule.
 const MAX_FAULTS: usize = 12;

@@ -2,7 +2,7 @@
 
 use labrys_checker::verdict::{CheckVerdict, Validity, Verdict};
 use labrys_simulator::failure::Failure;
-use labrys_simulator::shrink::simulate;
+use labrys_simulator::simulate;
 
 use crate::config;
 

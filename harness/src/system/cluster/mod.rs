@@ -51,6 +51,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Returns the I/O points that the named nodes have reached. Blocks.
+    pub fn io_points(&self, names: &[String]) -> std::collections::BTreeSet<String> {
+        let nodes = self.node_names().into_iter().enumerate().filter(|(_, name)| names.contains(name));
+        nodes.flat_map(|(node, _)| self.processes.io_points(node)).collect()
+    }
+
     /// Returns the version of the system that is installed on this machine, if its description can tell.
     pub fn installed_version(&self) -> Option<String> {
         super::program::version(&self.system)

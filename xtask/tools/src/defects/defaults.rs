@@ -19,7 +19,7 @@ use labrys_harness::run_directory::RunDirectory;
 use labrys_seed::Seed;
 use labrys_simulator::defects::{DefectFile, seed_of};
 use labrys_simulator::failure::Failure as Violation;
-use labrys_simulator::shrink::simulate;
+use labrys_simulator::simulate;
 use serde::Serialize;
 use serde_json::json;
 

@@ -10,7 +10,7 @@ use labrys_campaign::files::write_file;
 use labrys_campaign::{in_parallel, size_json};
 use labrys_harness::config::invalid;
 use labrys_simulator::defects::{DefectFile, SearchBudget, SearchResult, search};
-use labrys_simulator::shrink::{Limits, Shrunk, shrink};
+use labrys_campaign::shrink::{Limits, Shrunk, shrink};
 use serde_json::{Value, json};
 
 use super::{Arguments, conclude};

@@ -12,6 +12,8 @@ use super::{OutOfRuns, Search, Tried, with_faults};
 const MAX_ROUNDS: usize = 4;
 /// End times and fault durations are rounded to multiples of this.
 const GRAIN_MS: u64 = 10;
+/// Real clients need about this long to get going before the first fault.
+const REAL_LEAD_MS: u64 = 1_000;
 
 impl<'a> Search<'a> {
     /// Applies all reductions repeatedly while any of them helps.
@@ -52,11 +54,15 @@ impl<'a> Search<'a> {
 
     fn end_earlier(&mut self) -> Tried {
         let limit_ms = u64::try_from(self.best.time_limit.as_millis()).unwrap_or(u64::MAX);
-        let seen_ms = self.last_ms.next_multiple_of(GRAIN_MS).max(GRAIN_MS);
-        let ends = [limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms];
-        let ends = ends.map(|end_ms| end_ms.next_multiple_of(GRAIN_MS)).map(|end_ms| end_ms.max(GRAIN_MS));
+        let seen_ms = self.failed.last_ms.next_multiple_of(GRAIN_MS).max(GRAIN_MS);
+        let ends = match self.best.is_simulated() {
+            true => vec![limit_ms / 8, limit_ms / 4, limit_ms / 2, limit_ms * 3 / 4, seen_ms],
+            // Real runs are too slow for guesses.
+            false => vec![seen_ms],
+        };
+        let ends = ends.into_iter().map(|end_ms| end_ms.next_multiple_of(GRAIN_MS).max(GRAIN_MS));
         let best = self.best.clone();
-        let earlier = ends.into_iter().filter(|end_ms| *end_ms < limit_ms);
+        let earlier = ends.filter(|end_ms| *end_ms < limit_ms);
         self.first_of(earlier.map(|end_ms| ending(&best, end_ms)))
     }
 
@@ -64,9 +70,12 @@ impl<'a> Search<'a> {
     fn begin_earlier(&mut self) -> Tried {
         let best = self.best.clone();
         let first_ms = best.faults.0.iter().map(|fault| fault.at_ms).min().unwrap_or(0);
-        let starts = [100, first_ms / 4, first_ms / 2, first_ms * 3 / 4];
-        let starts = starts.map(|start_ms| start_ms.next_multiple_of(GRAIN_MS));
-        let earlier = starts.into_iter().filter(|start_ms| *start_ms < first_ms);
+        let starts = match best.is_simulated() {
+            true => vec![100, first_ms / 4, first_ms / 2, first_ms * 3 / 4],
+            false => vec![REAL_LEAD_MS, (first_ms / 2).max(2 * REAL_LEAD_MS)],
+        };
+        let starts = starts.into_iter().map(|start_ms| start_ms.next_multiple_of(GRAIN_MS));
+        let earlier = starts.filter(|start_ms| *start_ms < first_ms);
         self.first_of(earlier.map(|start_ms| earlier_by(&best, first_ms - start_ms)))
     }
 
@@ -93,10 +102,11 @@ impl<'a> Search<'a> {
     }
 
     fn shorten_faults(&mut self) -> Tried {
+        let shortest_ms = if self.best.is_simulated() { 0 } else { REAL_LEAD_MS / 2 };
         self.change_faults(|fault| {
             let lengths = [fault.duration_ms / 8, fault.duration_ms / 2];
             let lengths = lengths.map(|ms| ms.next_multiple_of(GRAIN_MS).max(GRAIN_MS));
-            let shorter = lengths.into_iter().filter(|ms| *ms < fault.duration_ms);
+            let shorter = lengths.into_iter().filter(|ms| (shortest_ms..fault.duration_ms).contains(ms));
             shorter.map(|duration_ms| TimedFault { duration_ms, ..fault.clone() }).collect()
         })
     }

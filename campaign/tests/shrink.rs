@@ -2,13 +2,12 @@
 
 use std::path::Path;
 
+use labrys_campaign::shrink::{Limits, Shrunk, shrink};
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_seed::Seed;
 use labrys_simulator::defects::{DefectFile, seed_of};
 use labrys_simulator::failure::Failure;
-use labrys_simulator::shrink::{Limits, Shrunk, shrink, simulate};
-
-use crate::bytes;
+use labrys_simulator::simulate;
 
 fn campaign(defect: &str, run: u64, is_defective: bool) -> TestConfig {
     let file = DefectFile::of(defect).expect("a defect");
@@ -27,7 +26,7 @@ fn a_shrunk_run_fails_in_the_same_way_is_smaller_and_reads_back_as_the_same_run(
     let shrunk = shrunk("local-leader-read", Limits { runs: 80, seeds: 2 });
     let (before, after) = (shrunk.before, shrunk.after);
     assert!(after.faults <= 2 && after.faults < before.faults, "{before:?} {after:?}");
-    assert!(after.operations < before.operations && after.simulated < before.simulated);
+    assert!(after.operations < before.operations && after.duration < before.duration);
     assert!(shrunk.runs <= 80);
     let here = simulate(&shrunk.config).expect("a run");
     assert_eq!(Failure::first_of(&here.verdict, Some(&shrunk.failure.name)), Some(shrunk.failure.clone()));
@@ -36,7 +35,7 @@ fn a_shrunk_run_fails_in_the_same_way_is_smaller_and_reads_back_as_the_same_run(
     let read = options.resolve(Seed(0)).expect("a configuration");
     assert_eq!(read, shrunk.config, "{text}");
     assert_eq!(read.simulation.violates, Some(shrunk.failure.name));
-    assert_eq!(bytes(&simulate(&read).expect("a run")), bytes(&here), "{text}");
+    assert_eq!(simulate(&read).expect("a run").history.events(), here.history.events(), "{text}");
 }
 
 #[test]

@@ -1,0 +1,239 @@
+//! Shrinking on real nodes, where a run takes seconds and cannot be replayed exactly.
+//!
+//! A candidate must fail twice, so that the search does not drift towards runs that hardly ever fail. Every outcome is appended to
+//! a journal. The search is a function of these outcomes, so replaying the journal resumes it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow, bail};
+use labrys_harness::config::{TestConfig, TestOptions};
+use labrys_harness::interrupt;
+use labrys_harness::run_directory::RunDirectory;
+use labrys_history::{ReadOptions, read_history};
+use labrys_nemesis::{Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule};
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use super::{Failed, Limits, OutOfRuns, Search, Shrunk, Size, Trial, Trials, with_faults};
+use crate::{Runner, checker_of, first_violation, violations};
+
+const REQUIRED_FAILURES: u64 = 2;
+/// How long a run goes on after its violation, because the next run will be timed differently.
+const SLACK_MS: u64 = 1_500;
+/// The part of the budget that the search may use. The rest measures the result.
+const SEARCH_SHARE: f64 = 0.75;
+
+/// A line of the journal.
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    /// The configuration, as TOML.
+    config: String,
+    /// Every way in which the run failed. Empty if it did not.
+    failures: Vec<Failed>,
+}
+
+/// Runs candidates on real nodes, within a time budget.
+pub struct RealRuns<'a> {
+    runner: &'a Runner,
+    journal: File,
+    /// The outcomes in the journal that have not been replayed yet, by configuration.
+    recorded: BTreeMap<String, VecDeque<Vec<Failed>>>,
+    /// Holds the directory of the current run.
+    out: TempDir,
+    violates: Option<String>,
+    started: Instant,
+    budget: Duration,
+    last_error: Option<String>,
+}
+
+impl<'a> RealRuns<'a> {
+    /// Opens or creates the journal. `violates` names the checker or anomaly to preserve, and defaults to the first one violated.
+    pub fn open(
+        runner: &'a Runner,
+        journal: &Path,
+        budget: Duration,
+        violates: Option<String>,
+    ) -> anyhow::Result<RealRuns<'a>> {
+        let named = || journal.display().to_string();
+        let mut file = File::options().create(true).read(true).append(true).open(journal).with_context(named)?;
+        let mut text = String::new();
+        file.read_to_string(&mut text).with_context(named)?;
+        let mut recorded: BTreeMap<String, VecDeque<_>> = BTreeMap::new();
+        // A line that a crash cut short costs one more run.
+        for entry in text.lines().filter_map(|line| serde_json::from_str::<Entry>(line).ok()) {
+            recorded.entry(entry.config).or_default().push_back(entry.failures);
+        }
+        // Beside the journal, because the system's temporary directory is often too small for a cluster's data.
+        let out = tempfile::Builder::new().prefix("shrinking-").tempdir_in(journal.with_file_name("."))?;
+        let started = Instant::now();
+        Ok(RealRuns { runner, journal: file, recorded, out, violates, started, budget, last_error: None })
+    }
+
+    /// Shrinks `config`, which is the run in `directory` if there is one. Returns `None` if it does not fail in `repeats` runs.
+    /// `report` is called on each improvement.
+    ///
+    /// # Errors
+    /// The run in `directory` is unreadable or did not fail, or `config` cannot run.
+    pub fn shrink(
+        &mut self,
+        config: &TestConfig,
+        directory: Option<&Path>,
+        limits: Limits,
+        repeats: u64,
+        report: &mut dyn FnMut(&Size, u64),
+    ) -> anyhow::Result<Option<Shrunk>> {
+        let (mut best, mut before) = (config.clone(), None);
+        if let Some(path) = directory {
+            let directory = RunDirectory::open(path)?;
+            let Some(failed) = self.choose(failures(config, &directory)?) else {
+                let what = self.violates.as_ref().map_or("fail".to_owned(), |name| format!("violate {name}"));
+                bail!("{}: nothing to shrink, because the run did not {what}", path.display());
+            };
+            (best, before) = (explicit(config, schedule(&directory)?), Some(failed.size));
+        } else if config.faults.0.is_empty() {
+            let planned = labrys_harness::faults::planned(config)?.faults;
+            best = with_faults(config, planned.into_iter().map(TimedFault::from).collect());
+        }
+        let (mut runs, mut seen) = (0, Vec::new());
+        while runs < repeats && (seen.len() as u64) < REQUIRED_FAILURES {
+            match self.run(&best, runs) {
+                Ok(Trial::Failed(_, failed)) => seen.push(failed),
+                Ok(Trial::Passed) => {}
+                Ok(Trial::Rejected) => return Err(anyhow!(self.last_error.take().unwrap_or_default())),
+                Err(OutOfRuns) => break,
+            }
+            runs += 1;
+        }
+        let required_failures = seen.len() as u64;
+        let Some(failed) = seen.into_iter().max_by_key(|failed| failed.last_ms) else { return Ok(None) };
+        let before = before.unwrap_or(failed.size);
+        let limits = Limits { seeds: limits.seeds.max(runs + runs / 2), ..limits };
+        let mut search = Search { best, failed, runs, limits, required_failures, trials: self, report };
+        let is_minimal = search.reduce().is_ok();
+        Ok(Some(search.finish(before, is_minimal)))
+    }
+
+    /// Runs `config` up to `repeats` times in the rest of the budget, and returns the numbers of failures and of runs. These runs
+    /// are not journaled: the ones that made the search accept `config` would flatter it.
+    pub fn measure(&mut self, config: &TestConfig, repeats: u64) -> (u64, u64) {
+        let (mut failed, mut runs) = (0, 0);
+        while runs < repeats && interrupt::received().is_none() && self.started.elapsed() < self.budget {
+            let failures = self.execute(config);
+            if interrupt::received().is_none() {
+                runs += 1;
+                failed += u64::from(failures.is_ok_and(|failures| self.choose(failures).is_some()));
+            }
+        }
+        (failed, runs)
+    }
+
+    /// Returns the failure that is being preserved. If none is yet, the first one becomes it.
+    fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
+        let matches = |failed: &Failed, name: &str| failed.failure.name == name || checker_of(&failed.failure) == name;
+        let failed =
+            failures.into_iter().find(|failed| self.violates.as_ref().is_none_or(|name| matches(failed, name)))?;
+        self.violates.get_or_insert_with(|| failed.failure.name.clone());
+        Some(failed)
+    }
+
+    fn execute(&self, config: &TestConfig) -> anyhow::Result<Vec<Failed>> {
+        let options = TestOptions::parse(&config.to_toml(), Path::new("a candidate"))?;
+        let options = TestOptions { out: Some(self.out.path().to_owned()), ..options };
+        let result = self.runner.run_recorded(&options, config.seed.0);
+        let tried = format!("{} faults in {:.1} s", config.faults.0.len(), config.time_limit.as_secs_f64());
+        let verdict = result.validity.map_or("cannot run".to_owned(), |validity| format!("{validity:?}").to_lowercase());
+        (self.runner.log)(&format!("  {tried}: {verdict}"));
+        let path = result.run_directory.ok_or_else(|| anyhow!(result.error.unwrap_or_default()))?;
+        let failures = failures(config, &RunDirectory::open(&path)?);
+        fs::remove_dir_all(&path).with_context(|| path.display().to_string())?;
+        failures
+    }
+
+    /// Returns the next outcome of `config` from the journal, or else runs it.
+    fn replay_or_execute(&mut self, config: &TestConfig) -> Result<anyhow::Result<Vec<Failed>>, OutOfRuns> {
+        let text = config.to_toml();
+        if let Some(failures) = self.recorded.get_mut(&text).and_then(VecDeque::pop_front) {
+            return Ok(Ok(failures));
+        }
+        if interrupt::received().is_some() || self.started.elapsed() >= self.budget.mul_f64(SEARCH_SHARE) {
+            return Err(OutOfRuns);
+        }
+        let failures = self.execute(config);
+        if interrupt::received().is_some() {
+            return Err(OutOfRuns);
+        }
+        Ok(failures.map(|failures| {
+            let entry = Entry { config: text, failures };
+            let line = serde_json::to_string(&entry).unwrap_or_default();
+            if let Err(error) = self.journal.write_all(format!("{line}\n").as_bytes()) {
+                self.runner.warn(&format!("this run cannot be recorded for resuming: {error}"));
+            }
+            entry.failures
+        }))
+    }
+}
+
+impl Trials for RealRuns<'_> {
+    fn run(&mut self, candidate: &TestConfig, _: u64) -> Result<Trial, OutOfRuns> {
+        Ok(match self.replay_or_execute(candidate)?.map(|failures| self.choose(failures)) {
+            Ok(Some(failed)) => Trial::Failed(Box::new(candidate.clone()), failed),
+            Ok(None) => Trial::Passed,
+            Err(error) => {
+                self.last_error = Some(format!("{error:#}"));
+                Trial::Rejected
+            }
+        })
+    }
+}
+
+/// Returns every way in which the run in `directory` failed.
+fn failures(config: &TestConfig, directory: &RunDirectory) -> anyhow::Result<Vec<Failed>> {
+    let (verdict, level) = (directory.read_verdict()?, config.consistency_level());
+    let history = read_history(directory.history(), &ReadOptions::default())?.history;
+    let size = Size::of(config, schedule(directory)?.len(), &history, config.time_limit);
+    let detected_ms = first_violation(&history, &verdict, level).map(|(time_ns, _)| time_ns / 1_000_000);
+    let limit_ms = u64::try_from(config.time_limit.as_millis()).unwrap_or(u64::MAX);
+    // Whole seconds, so that jitter does not look like progress.
+    let last_ms = detected_ms.map_or(limit_ms, |ms| (ms + SLACK_MS).next_multiple_of(1_000));
+    Ok(violations(&verdict, level).into_iter().map(|failure| Failed { failure, size, last_ms }).collect())
+}
+
+fn schedule(directory: &RunDirectory) -> anyhow::Result<Vec<InjectedFault>> {
+    // A run without faults has no such file.
+    let path = directory.schedule();
+    Ok(if path.exists() { read_schedule(&path)? } else { Vec::new() })
+}
+
+/// Returns `config` with its faults listed. Random targets become the nodes that were hit. Targets such as `leader` stay, because
+/// another node may lead in the next run.
+fn explicit(config: &TestConfig, schedule: Vec<InjectedFault>) -> TestConfig {
+    let faults = schedule.into_iter().filter_map(|fault| {
+        let planned = fault.planned?;
+        Some(match is_relative_to_leader(&planned) {
+            true => planned,
+            false => Scheduled { fault: fault.resolved.into(), ..planned },
+        })
+    });
+    let mut faults: Vec<Scheduled> = faults.collect();
+    faults.sort_by_key(|fault| fault.id);
+    with_faults(config, faults.into_iter().map(TimedFault::from).collect())
+}
+
+fn is_relative_to_leader(planned: &Scheduled) -> bool {
+    fn mentions_leader(target: &Target) -> bool {
+        match target {
+            Target::Leader | Target::Followers | Target::NotLeader | Target::Primaries => true,
+            Target::Of(quantity, of) => *quantity == Quantity::Leader || mentions_leader(of),
+            Target::Combined(first, _, second) => mentions_leader(first) || mentions_leader(second),
+            _ => false,
+        }
+    }
+    // A sequence numbers the nodes from its leader.
+    planned.sequence_at_ms.is_some()
+        || planned.fault.target().is_some_and(mentions_leader)
+        || matches!(&planned.fault, Fault::Partition(cut) if cut.shape == PartitionShape::LeaderMinority)
+}

@@ -1,0 +1,115 @@
+//! Chooses the I/O point of each fault, so that the runs of a campaign visit all points in turn.
+//!
+//! What has been tried is appended to a file in the campaign's output directory, which concurrent runs can share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use labrys_nemesis::{Fault, InjectedFault, Nodes, PointAction};
+use serde::{Deserialize, Serialize};
+
+use crate::config::TestConfig;
+
+const FILE: &str = ".io-points.jsonl";
+/// Operations in the order of their first visit. Changes of names come first: they are rare, so timed faults miss them.
+const OPERATIONS: [&str; 7] = ["rename", "unlink", "truncate", "create", "mkdir", "sync", "write"];
+
+/// A line of the file: a point is known, or a fault has waited at it.
+#[derive(Serialize, Deserialize)]
+struct Line {
+    system: String,
+    point: String,
+    action: PointAction,
+    /// Whether the fault fired; `None` if none has waited.
+    fired: Option<bool>,
+}
+
+/// Returns the points that the named nodes have reached in this run.
+pub(crate) type Reached = Box<dyn Fn(&[String]) -> BTreeSet<String> + Send + Sync>;
+
+/// The I/O points of one system in one campaign.
+pub(crate) struct IoPoints {
+    file: PathBuf,
+    system: String,
+    reached: Reached,
+}
+
+impl IoPoints {
+    pub fn new(config: &TestConfig, reached: Reached) -> IoPoints {
+        IoPoints { file: config.out.join(FILE), system: config.system.clone(), reached }
+    }
+
+    /// Gives a fault that has no point the one where its action has been tried least. Leaves it without if none is known.
+    pub fn choose(&self, fault: &mut Fault<Nodes>) {
+        let Fault::IoPoint { target, action, point: chosen @ None } = fault else { return };
+        let mut tries: BTreeMap<String, usize> = BTreeMap::new();
+        for line in read(&self.file, &self.system).filter(|line| line.action == *action) {
+            *tries.entry(line.point).or_default() += usize::from(line.fired.is_some());
+        }
+        let points = (self.reached)(target);
+        for point in points.iter().filter(|point| !tries.contains_key(*point)) {
+            self.append(point, *action, None);
+        }
+        let rank = |point: &String| OPERATIONS.iter().position(|operation| point.starts_with(operation));
+        *chosen = points.into_iter().min_by_key(|point| (tries.get(point).copied().unwrap_or(0), rank(point)));
+    }
+
+    /// Remembers a fault that has ended.
+    pub fn record(&self, fault: &InjectedFault) {
+        if let Fault::IoPoint { action, point: Some(point), .. } = &fault.resolved {
+            self.append(point, *action, Some(fault.took_effect));
+        }
+    }
+
+    fn append(&self, point: &str, action: PointAction, fired: Option<bool>) {
+        let line = Line { system: self.system.clone(), point: point.to_owned(), action, fired };
+        let text = serde_json::to_string(&line).unwrap_or_default() + "\n";
+        let file = File::options().create(true).append(true).open(&self.file);
+        if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
+            tracing::warn!("{}: {error}; later faults will repeat I/O points", self.file.display());
+        }
+    }
+}
+
+fn read(file: &Path, system: &str) -> impl Iterator<Item = Line> {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    let lines: Vec<Line> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+    lines.into_iter().filter(move |line| line.system == system)
+}
+
+/// Describes how many I/O points of the system have had each fault, in all runs in the output directory: `kill at 3 of 7`. Empty if
+/// there were no such faults.
+pub fn io_point_coverage(config: &TestConfig) -> Vec<String> {
+    let mut fired: BTreeMap<PointAction, BTreeMap<String, bool>> = BTreeMap::new();
+    for line in read(&config.out.join(FILE), &config.system) {
+        *fired.entry(line.action).or_default().entry(line.point).or_default() |= line.fired == Some(true);
+    }
+    let describe = |(action, points): (PointAction, BTreeMap<String, bool>)| {
+        format!("{action} at {} of {}", points.values().filter(|fired| **fired).count(), points.len())
+    };
+    fired.into_iter().map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn successive_runs_visit_every_point_before_any_again() {
+        let out = tempfile::tempdir().expect("a directory");
+        let config = TestConfig { out: out.path().to_owned(), ..TestConfig::defaults() };
+        let run = |fired: bool| {
+            let reached = |_: &[String]| ["write log", "sync log", "rename state"].map(str::to_owned).into();
+            let points = IoPoints::new(&config, Box::new(reached));
+            let mut fault = Fault::IoPoint { target: Vec::new(), action: PointAction::Kill, point: None };
+            points.choose(&mut fault);
+            let Fault::IoPoint { point: Some(point), .. } = fault else { panic!("{fault} has no point") };
+            points.append(&point, PointAction::Kill, Some(fired));
+            point
+        };
+        assert_eq!([true, false, true, true].map(run), ["rename state", "sync log", "write log", "rename state"]);
+        assert_eq!(io_point_coverage(&config), ["kill at 2 of 3"]);
+    }
+}

@@ -1,0 +1,118 @@
+//! I/O points: the distinct durable operations of a program, such as `rename snap/#.snap`, and the faults that wait at them.
+//!
+//! Visiting each point once finds bugs that faults at random times miss (Sieve, ATC 2025; PACE, OSDI 2016).
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write as _;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::cpu_limiter::send;
+use crate::faults::PointAction;
+use crate::host::ProcessIdentity;
+
+/// Bounds the memory for a program that makes up file names which [`name`] cannot generalize.
+const MAX_POINTS: usize = 10_000;
+
+/// A fault that waits at a point.
+#[derive(Clone, Debug)]
+pub(super) struct Armed {
+    pub point: String,
+    pub action: PointAction,
+    /// Only this daemon and its descendants trigger the fault.
+    pub process: ProcessIdentity,
+    /// Determines which unsynced data survives a power cut.
+    pub seed: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Points {
+    visits: BTreeMap<String, u64>,
+    /// Lists each point at its second visit. A point that is visited once belongs to the first start, and would not come again.
+    file: File,
+    /// By fault id. A fault is removed when it fires.
+    pub armed: BTreeMap<u64, Armed>,
+}
+
+impl Points {
+    pub fn new(file: File) -> Points {
+        Points { visits: BTreeMap::new(), file, armed: BTreeMap::new() }
+    }
+
+    /// Records that `thread` has reached a point, and returns the fault that fires there.
+    pub fn reach(&mut self, point: &str, thread: u32) -> Option<(u64, Armed)> {
+        if self.visits.len() < MAX_POINTS || self.visits.contains_key(point) {
+            let visits = self.visits.entry(point.to_owned()).or_default();
+            *visits += 1;
+            if *visits == 2
+                && let Err(error) = self.file.write_all(format!("{point}\n").as_bytes())
+            {
+                eprintln!("cannot record the I/O point `{point}`: {error}");
+            }
+        }
+        let fires = |armed: &Armed| armed.point == point && is_below(thread.cast_signed(), armed.process.pid);
+        let fault_id = *self.armed.iter().find(|(_, armed)| fires(armed))?.0;
+        self.armed.remove_entry(&fault_id)
+    }
+}
+
+/// Returns the name of the point: the operation, and the path with `#` in place of each number.
+pub(super) fn name(operation: &str, path: &str) -> String {
+    let mut point = format!("{operation} ");
+    let is_separator = |character: char| !character.is_ascii_alphanumeric();
+    for piece in if path.is_empty() { "." } else { path }.split_inclusive(is_separator) {
+        let word = piece.trim_end_matches(is_separator);
+        let has_digit = word.contains(|character: char| character.is_ascii_digit());
+        let is_number = has_digit && word.chars().all(|character| character.is_ascii_hexdigit());
+        for character in piece.chars() {
+            let is_digit = character.is_ascii_digit() || is_number && character.is_ascii_hexdigit();
+            match character {
+                _ if is_digit && point.ends_with('#') => {}
+                _ if is_digit || character.is_control() => point.push('#'),
+                _ => point.push(character),
+            }
+        }
+    }
+    point
+}
+
+/// Sends SIGKILL to the daemon and all its descendants.
+pub(super) fn kill_tree(daemon: ProcessIdentity) {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    // Before the first signal, after which the children get another parent.
+    let descendants: Vec<i32> = pids.filter(|pid| *pid != daemon.pid && is_below(*pid, daemon.pid)).collect();
+    // These fail only if the process has already exited.
+    let _ = send(daemon, Signal::SIGKILL);
+    for pid in descendants {
+        let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+    }
+}
+
+/// Returns whether `thread` belongs to the process `ancestor` or to one of its descendants.
+fn is_below(thread: i32, ancestor: i32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
+    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<i32>().ok());
+    field("Tgid:") == Some(ancestor) || field("PPid:").is_some_and(|parent| parent > 1 && is_below(parent, ancestor))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_that_differ_by_a_number_are_one_point() {
+        for (path, point) in [
+            ("wal/0000000000000001-00000000000003ea.wal", "sync wal/#-#.wal"),
+            ("version-2/log.1f00000a", "sync version-#/log.#"),
+            ("segment12.db", "sync segment#.db"),
+            ("dead/beef", "sync dead/beef"),
+            ("two\nlines", "sync two#lines"),
+            ("", "sync ."),
+        ] {
+            assert_eq!(name("sync", path), point);
+        }
+    }
+}
