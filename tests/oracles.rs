@@ -97,10 +97,12 @@ fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
     // Each start has a new file, so a kill loses everything, and a pause nothing.
     let directory = example("start = ['./v1', '{address}', '{data}']");
     write_program(directory.path(), "v1", "", "values-$(date +%s%N)");
-    let fault = |at_ms, kind| format!("{{ at-ms = {at_ms}, duration-ms = 100, kind = '{kind}', target = 'all' }}");
+    let fault =
+        |at_ms, kind| format!("{{ at-ms = {at_ms}, duration-ms = 100, kind = '{kind}', target = 'all' }}");
     let faults = format!("faults = [{}, {}]", fault(300, "pause"), fault(800, "kill"));
     fs::write(directory.path().join("faults.toml"), faults).unwrap();
-    let test = "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 --key-count 8 --time-limit 1s";
+    let test =
+        "test --system ./db --swarm false --seed 1 --rate 200 --concurrency 8 --key-count 8 --time-limit 1s";
     run(directory.path(), &format!("{test} --faults faults.toml"))
         .expect_code(INVALID)
         .expect_words(&["next    labrys shrink labrys-runs/"]);
@@ -108,14 +110,21 @@ fn a_real_run_is_shrunk_to_the_fault_that_matters_and_shrinking_resumes() {
     let shrink = "shrink labrys-runs/latest --json --seeds-per-step 2 --repeat 2";
     let first = run(directory.path(), &format!("{shrink} --runs 2")).expect_code(0).json();
     assert_eq!((&first["after"]["faults"], &first["is_minimal"]), (&2.into(), &false.into()), "{first:#}");
-    let journal = || fs::read_to_string(directory.path().join("labrys-runs/latest/shrunk.trials.jsonl")).unwrap();
+    let journal =
+        || fs::read_to_string(directory.path().join("labrys-runs/latest/shrunk.trials.jsonl")).unwrap();
     let recorded = journal();
 
-    let second = run(directory.path(), &format!("{shrink} --runs 5")).expect_code(0).json();
+    let second = run(directory.path(), &format!("{shrink} --runs 8")).expect_code(0).json();
     assert_eq!((&second["after"]["faults"], &second["reproduced"]), (&1.into(), &2.into()), "{second:#}");
-    assert!(journal().starts_with(&recorded) && journal().lines().count() == 5, "the first runs were repeated");
+    assert!(
+        journal().starts_with(&recorded) && journal().lines().count() == 8,
+        "the first runs were repeated"
+    );
     let shrunk = fs::read_to_string(directory.path().join("labrys-runs/latest/shrunk.toml")).unwrap();
-    assert!(shrunk.contains("kill") && !shrunk.contains("pause") && shrunk.contains("2 of 2 runs"), "{shrunk}");
+    assert!(
+        shrunk.contains("kill") && !shrunk.contains("pause") && shrunk.contains("2 of 2 runs"),
+        "{shrunk}"
+    );
 }
 
 /// Saves all values with `{save}` on every write, and answers only then.
@@ -146,11 +155,18 @@ fn a_kill_at_an_io_point_finds_a_file_that_is_removed_before_it_is_replaced() {
         let directory = example("start = ['python3', '{system}/server.py', '{address}', '{data}']");
         fs::write(directory.path().join("db/server.py"), SAVING_SERVER.replace("{save}", save)).unwrap();
         let fault = |at_ms| format!("{{ at-ms = {at_ms}, duration-ms = 600, target = 'all', {faults} }}");
-        fs::write(directory.path().join("f.toml"), format!("faults = [{}, {}]", fault(1_000), fault(3_500))).unwrap();
-        run(directory.path(), "test --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 --key-count 8 --faults f.toml --time-limit 5500ms")
+        fs::write(directory.path().join("f.toml"), format!("faults = [{}, {}]", fault(1_000), fault(3_500)))
+            .unwrap();
+        run(
+            directory.path(),
+            "test --system ./db --swarm false --seed 1 --rate 60 --concurrency 8 --key-count 8 --faults f.toml --time-limit 5500ms",
+        )
     };
-    let (flawed, atomic) = ("os.path.exists('state') and os.unlink('state'); os.rename('new', 'state')", "os.rename('new', 'state')");
+    let (flawed, atomic) = (
+        "os.path.exists('state') and os.unlink('state'); os.rename('new', 'state')",
+        "os.rename('new', 'state')",
+    );
     let at_points = "kind = 'io-point', action = 'kill'";
-    test(flawed, at_points).expect_code(INVALID).expect_words(&["kill at unlink state"]);
+    test(flawed, at_points).expect_code(INVALID).expect_words(&["kill at unlink data/state"]);
     test(atomic, at_points).expect_code(0).expect_words(&["I/O points so far: kill at 2 of 3"]);
 }

@@ -153,7 +153,9 @@ impl FaultKind {
 
     /// Returns whether the simulator does not support it.
     pub fn needs_real_nodes(&self) -> bool {
-        self.name() == "disk-read-errors" || self.name().starts_with("disk-point-") || self.family().is_some_and(Family::needs_real_nodes)
+        self.name() == "disk-read-errors"
+            || self.name().starts_with("disk-point-")
+            || self.family().is_some_and(Family::needs_real_nodes)
     }
 
     /// Returns whether it cuts client links, which requires a network namespace of the clients' own.

@@ -52,10 +52,10 @@ pub use engine::{Engine, Programs, heal};
 pub use evidence::{Effect, Evidence, Limit, LimitMechanism, NodeFailure, Observation, Step};
 pub use faketime::{ClockMechanism, LIBFAKETIME_FIX, Libfaketime, find_libfaketime};
 pub use faults::{
- PointAction,    CLIENTS, ClockChange, Cut, DiskFault, Family, Fault, Link, LinkFault, MembershipChange,
-    MemoryLimitRecord, Nodes, OTHER_VERSION, PartitionShape, PlannedCut, PowerLoss, ResourceFault,
-    RestartData, may_have_run_out_of_memory, memory_limits_file, remove_control_groups, try_partition,
-    why_unsupported_by_machine_clock,
+    CLIENTS, ClockChange, Cut, DiskFault, Family, Fault, Link, LinkFault, MembershipChange,
+    MemoryLimitRecord, Nodes, OTHER_VERSION, PartitionShape, PlannedCut, PointAction, PowerLoss,
+    ResourceFault, RestartData, may_have_run_out_of_memory, memory_limits_file, remove_control_groups,
+    try_partition, why_unsupported_by_machine_clock,
 };
 pub use host::{DaemonSpec, Host, HostError, NETWORK_FILES, ProcessIdentity, ProcessState, Signal};
 pub use journal::{BadRunTag, Entry, Journal, JournalError, JournalState, RunTag, read_journal};

@@ -214,7 +214,10 @@ impl World {
                 targets.into_iter().for_each(|node| self.apply_disk_fault(id, node, *fault))
             }
             Fault::Membership { change, .. } => self.change_members(*change, &targets),
-            Fault::IoPoint { .. } | Fault::Application { .. } | Fault::Resource { .. } | Fault::Restart { .. } => {
+            Fault::IoPoint { .. }
+            | Fault::Application { .. }
+            | Fault::Resource { .. }
+            | Fault::Restart { .. } => {
                 unreachable!("rejected by configuration validation")
             }
         }

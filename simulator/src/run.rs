@@ -377,4 +377,3 @@ const CHECKER_BYTES: usize = 256 << 20;
 pub fn simulate(config: &TestConfig) -> anyhow::Result<Simulated> {
     run(config, Budget::unlimited().with_memory_limit_bytes(CHECKER_BYTES), false)
 }
-

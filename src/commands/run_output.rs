@@ -187,6 +187,5 @@ fn can_be_simulated(config: &TestConfig) -> bool {
         fault => !fault.family().needs_real_nodes(),
     };
     let has_default_names = (1..).zip(config.node_names()).all(|(number, name)| name == format!("n{number}"));
-    has_default_names
-        && planned(config).is_ok_and(|schedule| schedule.faults.iter().all(is_simulated))
+    has_default_names && planned(config).is_ok_and(|schedule| schedule.faults.iter().all(is_simulated))
 }

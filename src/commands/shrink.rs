@@ -110,7 +110,9 @@ pub fn run(arguments: &Arguments) -> Outcome {
         true => on_real_nodes(arguments, file, &mut report)?,
         false => in_simulator(arguments, file, &mut report)?,
     };
-    found.map_or(Ok(DOES_NOT_FAIL), |(shrunk, rate)| report_result(arguments, &shrunk, &rate, started.elapsed()))
+    found.map_or(Ok(DOES_NOT_FAIL), |(shrunk, rate)| {
+        report_result(arguments, &shrunk, &rate, started.elapsed())
+    })
 }
 
 fn on_real_nodes(
@@ -126,7 +128,9 @@ fn on_real_nodes(
     let mut runs = RealRuns::open(&runner, &journal, arguments.budget, arguments.property.clone())?;
     let shrunk = runs.shrink(&config, arguments.run_directory(), arguments.limits(), repeats, report);
     let Some(shrunk) = shrunk.map_err(Failure::of_run)? else {
-        eprintln!("labrys: nothing to shrink: the failure did not come back. Try a larger --repeat or --budget");
+        eprintln!(
+            "labrys: nothing to shrink: the failure did not come back. Try a larger --repeat or --budget"
+        );
         return Ok(None);
     };
     let (failed, runs) = runs.measure(&shrunk.config, repeats);
@@ -212,7 +216,10 @@ fn read_options(arguments: &Arguments) -> anyhow::Result<Option<TestOptions>> {
 }
 
 /// Returns the run to simulate, and whether it ran on real nodes.
-fn simulated_config(arguments: &Arguments, mut file: Option<TestOptions>) -> anyhow::Result<(TestConfig, bool)> {
+fn simulated_config(
+    arguments: &Arguments,
+    mut file: Option<TestOptions>,
+) -> anyhow::Result<(TestConfig, bool)> {
     let real = arguments.run_directory().zip(file.as_mut());
     let real = real.filter(|(_, options)| options.testbed.as_deref() != Some(SIMULATOR));
     let was_real = real.is_some();
@@ -234,7 +241,8 @@ fn configured(options: &TestOptions) -> anyhow::Result<TestConfig> {
 
 /// Writes and prints the result.
 fn report_result(arguments: &Arguments, shrunk: &Shrunk, rate: &Rate, elapsed: Duration) -> Outcome {
-    let (file, wall_s, is_simulated) = (arguments.output(), elapsed.as_secs_f64(), shrunk.config.is_simulated());
+    let (file, wall_s, is_simulated) =
+        (arguments.output(), elapsed.as_secs_f64(), shrunk.config.is_simulated());
     let how = if is_simulated { "the same faults with other seeds" } else { "repeated" };
     let measured = format!("{how}: {} of {} runs fail in the same way", rate.failed, rate.runs);
     write_file(&file, format!("{}\n# {measured}\n", shrunk.to_toml()))?;

@@ -5,13 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::shrink::{Limits, shrink};
 use anyhow::Context;
 use labrys_checker::verdict::Validity;
 use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_seed::Seed;
 use labrys_simulator::failure::Failure as Violation;
-use crate::shrink::{Limits, shrink};
 
 use super::GateFile;
 use super::findings::signature;

@@ -5,10 +5,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::shrink::Limits;
 use anyhow::{Context, ensure};
 use labrys_harness::config::{ConfigError, TestOptions};
 use labrys_seed::Seed;
-use crate::shrink::Limits;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};

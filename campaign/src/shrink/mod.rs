@@ -227,7 +227,11 @@ mod tests {
         fn run(&mut self, candidate: &TestConfig, attempt: u64) -> Result<Trial, OutOfRuns> {
             let has_cause = candidate.faults.0.iter().any(|fault| fault.duration_ms == 777);
             let fails = if has_cause { (attempt + 1).is_multiple_of(self.period) } else { attempt == 0 };
-            Ok(if fails { Trial::Failed(Box::new(candidate.clone()), failed(candidate)) } else { Trial::Passed })
+            Ok(if fails {
+                Trial::Failed(Box::new(candidate.clone()), failed(candidate))
+            } else {
+                Trial::Passed
+            })
         }
     }
 

@@ -14,7 +14,9 @@ use labrys_harness::config::{TestConfig, TestOptions};
 use labrys_harness::interrupt;
 use labrys_harness::run_directory::RunDirectory;
 use labrys_history::{ReadOptions, read_history};
-use labrys_nemesis::{Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule};
+use labrys_nemesis::{
+    Fault, InjectedFault, PartitionShape, Quantity, Scheduled, Target, TimedFault, read_schedule,
+};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -59,7 +61,8 @@ impl<'a> RealRuns<'a> {
         violates: Option<String>,
     ) -> anyhow::Result<RealRuns<'a>> {
         let named = || journal.display().to_string();
-        let mut file = File::options().create(true).read(true).append(true).open(journal).with_context(named)?;
+        let mut file =
+            File::options().create(true).read(true).append(true).open(journal).with_context(named)?;
         let mut text = String::new();
         file.read_to_string(&mut text).with_context(named)?;
         let mut recorded: BTreeMap<String, VecDeque<_>> = BTreeMap::new();
@@ -133,9 +136,11 @@ impl<'a> RealRuns<'a> {
 
     /// Returns the failure that is being preserved. If none is yet, the first one becomes it.
     fn choose(&mut self, failures: Vec<Failed>) -> Option<Failed> {
-        let matches = |failed: &Failed, name: &str| failed.failure.name == name || checker_of(&failed.failure) == name;
-        let failed =
-            failures.into_iter().find(|failed| self.violates.as_ref().is_none_or(|name| matches(failed, name)))?;
+        let matches =
+            |failed: &Failed, name: &str| failed.failure.name == name || checker_of(&failed.failure) == name;
+        let failed = failures
+            .into_iter()
+            .find(|failed| self.violates.as_ref().is_none_or(|name| matches(failed, name)))?;
         self.violates.get_or_insert_with(|| failed.failure.name.clone());
         Some(failed)
     }
@@ -145,7 +150,9 @@ impl<'a> RealRuns<'a> {
         let options = TestOptions { out: Some(self.out.path().to_owned()), ..options };
         let result = self.runner.run_recorded(&options, config.seed.0);
         let tried = format!("{} faults in {:.1} s", config.faults.0.len(), config.time_limit.as_secs_f64());
-        let verdict = result.validity.map_or("cannot run".to_owned(), |validity| format!("{validity:?}").to_lowercase());
+        let verdict = result
+            .validity
+            .map_or("cannot run".to_owned(), |validity| format!("{validity:?}").to_lowercase());
         (self.runner.log)(&format!("  {tried}: {verdict}"));
         let path = result.run_directory.ok_or_else(|| anyhow!(result.error.unwrap_or_default()))?;
         let failures = failures(config, &RunDirectory::open(&path)?);

@@ -25,7 +25,8 @@ pub fn shrink(
     let (before, violates) = (failed.size, failed.failure.name.clone());
     let blames_defect = !config.defect.is_empty() && !fails_without_defect(config, &violates);
     let trials = &mut Simulations { violates, blames_defect };
-    let mut search = Search { best: config.clone(), failed, runs: 1, limits, required_failures: 1, trials, report };
+    let mut search =
+        Search { best: config.clone(), failed, runs: 1, limits, required_failures: 1, trials, report };
     let is_minimal = search.accept(explicit(config, &simulated)).and_then(|_| search.reduce()).is_ok();
     let mut shrunk = search.finish(before, is_minimal);
     shrunk.config.simulation.violates = Some(shrunk.failure.name.clone());
@@ -52,7 +53,8 @@ impl Trials for Simulations {
 }
 
 fn failed(config: &TestConfig, simulated: &Simulated, violates: Option<&str>) -> Option<Failed> {
-    let of_clients = |event: &&Event| event.process != Process::observer() && event.process != Process::nemesis();
+    let of_clients =
+        |event: &&Event| event.process != Process::observer() && event.process != Process::nemesis();
     let last = simulated.history.events().iter().rev().find(of_clients);
     Some(Failed {
         failure: Failure::first_of(&simulated.verdict, violates)?,

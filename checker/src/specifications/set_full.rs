@@ -20,7 +20,7 @@
 //! one whose `add` had not been invoked. O(total size of all reads).
 //!
 //! `record-append` is the same checker for files to which clients `append` records, as in GFS: records may be
-//! duplicated and separated by padding (nil). See Ghemawat, Gobioff and Leung, "The Google file system", SOSP
+//! duplicated and separated by padding (nil), and only an acknowledged record is known. See Ghemawat, Gobioff and Leung, "The Google file system", SOSP
 //! 2003, section 3.3.
 
 use labrys_history::{Completion, Operation, Value};
@@ -157,8 +157,11 @@ fn scan_reads(
             if std::mem::replace(&mut returned_by[element], number) == number && !may_repeat {
                 findings.add("duplicated", &[read], &format!("a read returned {value} twice"));
             }
+            // A record whose append was not acknowledged may stay on some replicas only.
             let known = &mut states[element].known;
-            *known = [*known, end(read)].into_iter().flatten().min();
+            if !may_repeat || known.is_some() {
+                *known = [*known, end(read)].into_iter().flatten().min();
+            }
         }
     }
 }

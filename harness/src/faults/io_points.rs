@@ -53,7 +53,8 @@ impl IoPoints {
             self.append(point, *action, None);
         }
         let rank = |point: &String| OPERATIONS.iter().position(|operation| point.starts_with(operation));
-        *chosen = points.into_iter().min_by_key(|point| (tries.get(point).copied().unwrap_or(0), rank(point)));
+        *chosen =
+            points.into_iter().min_by_key(|point| (tries.get(point).copied().unwrap_or(0), rank(point)));
     }
 
     /// Remembers a fault that has ended.
@@ -109,7 +110,10 @@ mod tests {
             points.append(&point, PointAction::Kill, Some(fired));
             point
         };
-        assert_eq!([true, false, true, true].map(run), ["rename state", "sync log", "write log", "rename state"]);
+        assert_eq!(
+            [true, false, true, true].map(run),
+            ["rename state", "sync log", "write log", "rename state"]
+        );
         assert_eq!(io_point_coverage(&config), ["kill at 2 of 3"]);
     }
 }

@@ -14,7 +14,7 @@ mod planned;
 pub(crate) use budget::OutageBudget;
 pub use driver::{FaultDriver, NemesisSetup, describe};
 pub use generator::{Action, PlannedFaults, Signals, SkippedFaults, operation, step_of};
-pub(crate) use link::NemesisProcess;
 pub(crate) use io_points::IoPoints;
 pub use io_points::io_point_coverage;
+pub(crate) use link::NemesisProcess;
 pub use planned::{coverage, planned, unplanned_faults, without_unplanned_faults};

@@ -124,6 +124,8 @@ fn every_kind_in_the_table_belongs_to_its_family() {
     for (family, _, kinds) in tables::KINDS {
         for (_, name) in *kinds {
             let kind: FaultKind = name.parse().unwrap_or_else(|error| panic!("{error}"));
+            // A crash at an I/O point needs the disk, but asks no more of a system than a power cut does.
+            let family = if name.starts_with("disk-point-") { &Family::Disk } else { family };
             assert_eq!(kind.family(), Some(*family), "{name}");
         }
     }

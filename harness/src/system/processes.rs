@@ -146,7 +146,8 @@ impl Processes {
         for exit in &mut exits {
             exit.expected |= self.ended_by_failpoint(exit);
         }
-        let is_unexplained_kill = |exit: &DaemonExit| !exit.expected && exit.killed_by == Some(nix::libc::SIGKILL);
+        let is_unexplained_kill =
+            |exit: &DaemonExit| !exit.expected && exit.killed_by == Some(nix::libc::SIGKILL);
         if exits.iter().any(is_unexplained_kill) {
             let killed = self.processes_hit_by_disk(node, true)?;
             for exit in &mut exits {
@@ -192,7 +193,8 @@ impl Processes {
     /// Returns the I/O points that the node has reached; none if its disk's list cannot be read.
     pub fn io_points(&self, node: usize) -> Vec<String> {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
-        let list = spec.disk_file.as_ref().and_then(|file| read_if_present(host.as_ref(), &points_file(file)).ok());
+        let list =
+            spec.disk_file.as_ref().and_then(|file| read_if_present(host.as_ref(), &points_file(file)).ok());
         String::from_utf8_lossy(&list.unwrap_or_default()).lines().map(str::to_owned).collect()
     }
 
@@ -201,7 +203,11 @@ impl Processes {
         let NodeProcess { host, spec, .. } = &self.nodes[node];
         let Some(command_file) = &spec.disk_file else { return Ok(BTreeSet::new()) };
         let errors = lines_of(host.as_ref(), &errors_file(command_file))?;
-        Ok(errors.into_iter().filter(|error: &DiskError| error.is_killed == is_killed).map(|error| error.pid).collect())
+        Ok(errors
+            .into_iter()
+            .filter(|error: &DiskError| error.is_killed == is_killed)
+            .map(|error| error.pid)
+            .collect())
     }
 
     /// Returns the processes whose memory the nemesis limited, and until when.

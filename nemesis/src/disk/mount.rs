@@ -63,7 +63,9 @@ impl Mounted {
         let mut path = PathBuf::from(disk.volume.name(ino.0));
         path.extend(name);
         let point = points::name(operation, &path.to_string_lossy());
-        let Some((fault_id, armed)) = disk.points.reach(&point, request.pid()) else { return perform(&mut disk) };
+        let Some((fault_id, armed)) = disk.points.reach(&point, request.pid()) else {
+            return perform(&mut disk);
+        };
         match armed.action {
             PointAction::Error => {
                 disk.faults.record_hit(fault_id, request.pid());
@@ -140,7 +142,8 @@ impl Filesystem for Mounted {
         _: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        let resize = |size| self.at_point(request, ("truncate", ino, None), |disk| disk.resize(request, ino.0, size));
+        let resize =
+            |size| self.at_point(request, ("truncate", ino, None), |disk| disk.resize(request, ino.0, size));
         let resized = size.map_or(Ok(()), resize);
         let mut disk = lock(&self.0);
         let done = resized.and_then(|()| disk.set_attributes(ino.0, mode, (uid, gid), (atime, mtime)));
@@ -250,7 +253,8 @@ impl Filesystem for Mounted {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let written = self.at_point(request, ("write", ino, None), |disk| disk.write(request, ino.0, offset, data));
+        let written =
+            self.at_point(request, ("write", ino, None), |disk| disk.write(request, ino.0, offset, data));
         answer!(reply, written, bytes => reply.written(bytes));
     }
 
@@ -278,7 +282,8 @@ impl Filesystem for Mounted {
     }
 
     fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let started = self.at_point(request, ("sync", ino, None), |disk| disk.begin_directory_sync(request, ino.0));
+        let started =
+            self.at_point(request, ("sync", ino, None), |disk| disk.begin_directory_sync(request, ino.0));
         self.answer_sync(started, reply);
     }
 

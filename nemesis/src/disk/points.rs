@@ -95,7 +95,8 @@ pub(super) fn kill_tree(daemon: ProcessIdentity) {
 fn is_below(thread: i32, ancestor: i32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<i32>().ok());
-    field("Tgid:") == Some(ancestor) || field("PPid:").is_some_and(|parent| parent > 1 && is_below(parent, ancestor))
+    field("Tgid:") == Some(ancestor)
+        || field("PPid:").is_some_and(|parent| parent > 1 && is_below(parent, ancestor))
 }
 
 #[cfg(test)]

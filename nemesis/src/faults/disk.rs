@@ -139,10 +139,26 @@ pub(super) const KINDS: &[KindSpec] = &[
         "a file of one node is truncated: even a correct store may fail; never on a majority in one run",
         |_, chooser| disk(chooser.or(Target::One), DiskFault::Truncate),
     ),
-    KindSpec::new("disk-point-kill", "nodes are killed at each distinct write, sync or rename in turn (real nodes only)", |rng, chooser| io_point::plan(PointAction::Kill, rng, chooser)),
-    KindSpec::new("disk-point-power-cut", "nodes lose power at each distinct write, sync or rename in turn (real nodes only)", |rng, chooser| io_point::plan(PointAction::PowerCut, rng, chooser)),
-    KindSpec::new("disk-point-error", "each distinct write, sync or rename in turn fails on a minority (real nodes only)", |rng, chooser| io_point::plan(PointAction::Error, rng, chooser)),
-    KindSpec::new("disk-point-delay", "each distinct write, sync or rename in turn is delayed (real nodes only)", |rng, chooser| io_point::plan(PointAction::Delay, rng, chooser)),
+    KindSpec::new(
+        "disk-point-kill",
+        "nodes are killed at each distinct write, sync or rename in turn (real nodes only)",
+        |rng, chooser| io_point::plan(PointAction::Kill, rng, chooser),
+    ),
+    KindSpec::new(
+        "disk-point-power-cut",
+        "nodes lose power at each distinct write, sync or rename in turn (real nodes only)",
+        |rng, chooser| io_point::plan(PointAction::PowerCut, rng, chooser),
+    ),
+    KindSpec::new(
+        "disk-point-error",
+        "each distinct write, sync or rename in turn fails on a minority (real nodes only)",
+        |rng, chooser| io_point::plan(PointAction::Error, rng, chooser),
+    ),
+    KindSpec::new(
+        "disk-point-delay",
+        "each distinct write, sync or rename in turn is delayed (real nodes only)",
+        |rng, chooser| io_point::plan(PointAction::Delay, rng, chooser),
+    ),
 ];
 
 fn any_disk(rng: &mut Rng, chooser: &TargetChooser<'_>) -> Option<Fault> {

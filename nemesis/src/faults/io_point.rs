@@ -65,7 +65,8 @@ impl Injector for IoPoint {
             node.record(Effect::NoProcess);
             return Ok(());
         };
-        let act = DiskAction::AtPoint { point: point.clone(), action: *action, process, seed: disk::seed(node) };
+        let act =
+            DiskAction::AtPoint { point: point.clone(), action: *action, process, seed: disk::seed(node) };
         let answer = disk::remote(node)?.change_actions(node.engine.timeouts, |acts| {
             acts.insert(node.fault_id(), act);
         })?;
@@ -86,7 +87,9 @@ impl Injector for IoPoint {
                 disk::wait_for_exit_or_progress(node, &answer)?;
             }
             let killed = disk::remote(node)?.met(node.fault_id())?;
-            if let Some((process, _)) = node.living()?.filter(|(process, _)| action.kills() && killed.contains(&process.pid)) {
+            if let Some((process, _)) =
+                node.living()?.filter(|(process, _)| action.kills() && killed.contains(&process.pid))
+            {
                 node.wait_for_exit(process)?;
             }
         }

@@ -231,7 +231,9 @@ impl<On: Stage> Fault<On> {
             Fault::Network { target, fault } => Fault::Network { target: chooser(target), fault },
             Fault::Clock { target, change } => Fault::Clock { target: chooser(target), change },
             Fault::Disk { target, fault } => Fault::Disk { target: chooser(target), fault },
-            Fault::IoPoint { target, action, point } => Fault::IoPoint { target: chooser(target), action, point },
+            Fault::IoPoint { target, action, point } => {
+                Fault::IoPoint { target: chooser(target), action, point }
+            }
             Fault::Application { target, command } => Fault::Application { target: chooser(target), command },
             Fault::Membership { target, change } => Fault::Membership { target: chooser(target), change },
             Fault::Resource { target, fault } => Fault::Resource { target: chooser(target), fault },

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use labrys_campaign::files::write_file;
-use labrys_campaign::{in_parallel, size_json};
+use labrys_campaign::in_parallel;
+use labrys_campaign::shrink::{Limits, Shrunk, shrink};
 use labrys_harness::config::invalid;
 use labrys_simulator::defects::{DefectFile, SearchBudget, SearchResult, search};
-use labrys_campaign::shrink::{Limits, Shrunk, shrink};
 use serde_json::{Value, json};
 
 use super::{Arguments, conclude};
@@ -123,7 +123,7 @@ impl Outcome {
 
     fn to_json(&self) -> Value {
         let shrunk = self.shrunk.as_ref().map(|(shrunk, wall)| {
-            let mut size = size_json(&shrunk.after);
+            let mut size = shrunk.after.to_json();
             (size["runs"], size["wall_s"]) = (shrunk.runs.into(), wall.as_secs_f64().into());
             size
         });

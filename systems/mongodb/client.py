@@ -1,0 +1,47 @@
+"""Labrys client for a MongoDB replica set (docs/clients.md). The driver finds the primary, and retries writes by itself."""
+import sys
+import labrys, pymongo
+from pymongo.errors import PyMongoError, ServerSelectionTimeoutError
+from pymongo.read_concern import ReadConcern
+
+members, w, level = sys.argv[1:]
+mongo = pymongo.MongoClient(members.split(","), replicaSet="labrys", w=int(w) if w.isdigit() else w, heartbeatFrequencyMS=500)
+values = mongo.labrys["values"]
+reader = values.with_options(read_concern=ReadConcern(level))
+
+def transact(steps):
+    with mongo.start_session() as session:
+        session.start_transaction(ReadConcern("snapshot"), values.write_concern)
+        try:
+            for step in steps:
+                f, key, value = step
+                if f == "r":
+                    step[2] = (values.find_one({"_id": key}, session=session) or {}).get("value")
+                else:
+                    values.update_one({"_id": key}, {"$push": {"value": value}}, upsert=True, session=session)
+        except PyMongoError as error:
+            raise labrys.Fail(type(error).__name__)  # It will never be committed.
+        session.commit_transaction()
+    return steps
+
+def execute(op):
+    key = {"_id": op.key}
+    with pymongo.timeout(op.timeout * 0.9):
+        if op.f == "txn":
+            return transact(op.value)
+        if op.f == "read":
+            return (reader.find_one(key) or {}).get("value", op.value)
+        try:
+            # Without a primary, fail before anything is sent. After a retry, the same error would prove nothing.
+            mongo.primary or mongo.admin.command("ping")
+        except ServerSelectionTimeoutError:
+            raise labrys.Fail("no primary")
+        if op.f == "cas":
+            if not values.update_one({**key, "value": op.value[0]}, {"$set": {"value": op.value[1]}}).matched_count:
+                # Not `precondition-failed`: an update that matches nothing is no linearizable read.
+                raise labrys.Fail("no match")
+        else:
+            values.update_one(key, {"$push" if op.f == "add" else "$set": {"value": op.value}}, upsert=True)
+        return op.value
+
+labrys.client(execute, reads=["read"])

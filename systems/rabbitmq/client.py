@@ -1,0 +1,57 @@
+"""Labrys client for RabbitMQ quorum queues, with publisher confirms (docs/clients.md). Given `ready`, only connects."""
+import json, signal, sys
+import pika
+
+parameters = pika.ConnectionParameters(sys.argv[1], int(sys.argv[2]), socket_timeout=1, stack_timeout=2, heartbeat=0)
+if len(sys.argv) > 3:
+    pika.BlockingConnection(parameters).close()
+    sys.exit()
+import labrys
+
+channel, declared = None, set()
+
+def time_out(*_):
+    raise TimeoutError("no reply")
+
+def prepare(queue):
+    global channel
+    if channel is None:
+        channel = pika.BlockingConnection(parameters).channel()
+        channel.confirm_delivery()
+    if queue not in declared:
+        channel.queue_declare(queue, durable=True, arguments={"x-queue-type": "quorum"})
+        declared.add(queue)
+
+def execute(op):
+    global channel
+    queue, is_sent = f"labrys-{op.key}", False
+    # pika's blocking calls have no timeout.
+    signal.setitimer(signal.ITIMER_REAL, op.timeout * 0.9)
+    try:
+        prepare(queue)
+        if op.f == "enqueue":
+            is_sent = True
+            channel.basic_publish("", queue, json.dumps(op.value), pika.BasicProperties(delivery_mode=2), mandatory=True)
+            return op.value
+        delivery, _, body = channel.basic_get(queue)
+        if delivery is None:
+            return None
+        # Only the acknowledgement removes the message. If it is lost, the redelivery is legal in `total-queue`.
+        is_sent = True
+        channel.basic_ack(delivery.delivery_tag)
+        return json.loads(body)
+    except Exception as error:
+        # A late reply would be taken for the next one. Closing the socket also returns an unacknowledged message to its queue.
+        transport = channel and channel.connection._impl._transport
+        if transport and transport._sock:
+            transport._sock.close()
+        channel = None
+        declared.clear()
+        if not is_sent:
+            raise labrys.Fail(repr(error))
+        raise
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+
+signal.signal(signal.SIGALRM, time_out)
+labrys.client(execute)
