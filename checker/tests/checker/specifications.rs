@@ -126,6 +126,7 @@ fn record_append_allows_duplicates_but_no_losses() {
     assert_found("record-append", &format!("{appends}\n 1 read → [1 nil 2 1]"), "");
     assert_found("record-append", &format!("{appends}\n 1 read → [1 nil 1]"), "1 lost");
     assert_found("record-append", &format!("{appends}\n 1 read → [1 2 7]"), "1 unexpected");
+    assert_found("record-append", "0 append 1 → ok\n 0 append 2 → info\n 1 read → [1 2]\n 2 read → [1]", "");
 }
 
 #[test]

@@ -101,6 +101,12 @@ fn every_misbehaviour_of_a_python_model_is_an_error_that_says_where() {
             "initial = 0\ndef step(state, op): return (state, 1)".into(),
             &["`step` must yield, but it returned (0, 1)"],
         ),
+        ("initial = 0\ndef step(state, op): yield False".into(), &["Yield only the next state"]),
+        ("initial = ()\ndef step(state, op): yield True, state".into(), &["Yield only the next state"]),
+        (
+            "initial = 0\ndef step(state, op):\n  return 1\n  yield".into(),
+            &["`step` must yield, but it returned 1"],
+        ),
         (format!("{REGISTER}def read_only(op): return True"), &["#0", "`step` changed the state"]),
         (format!("{REGISTER}def partition(op): return op.key"), &["#2", "no partition"]),
         (format!("{REGISTER}include = ['times']"), &["unknown variant `times`"]),
@@ -188,8 +194,11 @@ fn a_checker_that_decides_nothing_is_not_valid() {
         assert_eq!(verdict.validity, Validity::Unknown);
         assert_contains(&verdict.reason, &[reason]);
     }
-    for (body, expected) in [("return False", "`check` must yield"), ("yield 3", "a message and operations")]
-    {
+    for (body, expected) in [
+        ("return False", "`check` must yield"),
+        ("return 'lost'; yield", "`check` must yield"),
+        ("yield 3", "a message and operations"),
+    ] {
         assert_contains(&python(&format!("def check(history): {body}"), &failed).unwrap_err(), &[expected]);
     }
     let ticks = AtomicU64::new(0);

@@ -158,6 +158,24 @@ def _yielded(name: str, result: Any) -> Any:
     return result
 
 
+def _all_of(name: str, result: Any) -> Iterator[Any]:
+    """Yields what the function yields. A value that it returns besides would be dropped silently."""
+    returned = yield from _yielded(name, result)
+    if returned is not None:
+        raise _Misuse(f"`{name}` must yield, but it returned {returned!r}")
+
+
+def _is_verdict(state: Any, initial: Any) -> bool:
+    """Recognizes `yield ok` and Porcupine's `yield ok, state`, which would accept every operation."""
+    if type(state) is bool:
+        return initial is not None and type(initial) is not bool
+    if type(state) is not tuple or len(state) != 2 or type(state[0]) is not bool:
+        return False
+    if isinstance(initial, tuple):
+        return isinstance(state[1], tuple) and not (len(initial) == 2 and isinstance(initial[1], tuple))
+    return initial is not None or not state[0] and state[1] is None
+
+
 def _operation(op: Any) -> dict[str, Any]:
     """Converts an operation that a workload yields. Its other entries are further fields."""
     if not isinstance(op, dict) or not isinstance(op.get("f"), str):
@@ -201,6 +219,10 @@ class _Host:
         except TypeError as error:
             hint = "Use tuple, frozenset and labrys.FrozenDict in place of list, set and dict"
             raise _Misuse(f"the state {state!r} is not hashable ({error}). {hint}") from None
+        # Not only for a new state, because False equals 0.
+        if type(state) in (bool, tuple) and _is_verdict(state, self.file["initial"]):
+            hint = "If that is a state, give `initial` the same shape"
+            raise _Misuse(f"`step` yielded {state!r}. Yield only the next state, and nothing if the operation is impossible. {hint}")
         if handle == len(self.states):
             self.states.append(state)
         return handle
@@ -226,10 +248,7 @@ class _Host:
         step, states, ops, handle, answers = self.file["step"], self.states, self.ops, self._handle, []
         for self.state, number in request["steps"]:
             self.op = op = ops[number]
-            after = step(states[self.state], op)
-            if type(after) is not GeneratorType:
-                _yielded("step", after)
-            answers.append([*map(handle, after)])
+            answers.append([*map(handle, _all_of("step", step(states[self.state], op)))])
         return {"states": answers}
 
     def describe(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -241,7 +260,7 @@ class _Host:
 
     def check(self, request: dict[str, Any]) -> dict[str, Any]:
         answer: dict[str, Any] = {"violations": []}
-        for finding in _yielded("check", self.file["check"](list(self.ops.values()))):
+        for finding in _all_of("check", self.file["check"](list(self.ops.values()))):
             if isinstance(finding, Unknown):
                 answer.setdefault("unknown", str(finding.reason))
                 continue

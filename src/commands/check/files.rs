@@ -87,7 +87,9 @@ fn entries(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 
 fn is_not_history(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default();
-    [".git", ".gitignore", ".gitkeep", ".DS_Store"].iter().any(|known| name == *known)
+    [".git", ".gitignore", ".gitkeep", ".DS_Store", ".io-points.jsonl"].iter().any(|known| name == *known)
+        // A series lists the runs that have no directory. If there are any, they cannot be checked.
+        || name == "runs.json" && path.metadata().is_ok_and(|file| file.len() <= "[]\n".len() as u64)
         || !path.is_dir()
             && path.extension().is_some_and(|extension| {
                 NOT_HISTORIES.iter().any(|known| extension.eq_ignore_ascii_case(known))
