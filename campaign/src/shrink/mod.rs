@@ -10,7 +10,7 @@
 //! that the correct store also fails, e.g. because it lacks an option that the faults need, is rejected.
 //!
 //! A candidate may pass by chance, so each is run several times. The search is the same for [`simulated`](shrink) and
-//! [`real`] runs: it sees a testbed only as [`Trials`].
+//! [`real`] runs: it sees a testbed only as `Trials`.
 
 pub mod real;
 mod reductions;
