@@ -264,8 +264,22 @@ impl Model for ProgramModel<'_, '_> {
         Some(State { worker, handles })
     }
 
-    fn refusal(&self, state: &State, _: &usize) -> String {
-        format!("impossible with {}", self.describe_state(state))
+    fn refusal(&self, state: &State, &call: &usize) -> String {
+        let call = &self.calls[call];
+        let f = call.operation.f();
+        // A model that does not handle a function rejects it just as it rejects a wrong result.
+        let accepts_function = |worker: &mut Worker| {
+            let mut accepted = worker.transitions.iter().filter(|(_, next)| !next.is_empty());
+            Ok(accepted.any(|((_, id), _)| self.calls[self.call_of[id]].operation.f() == f))
+        };
+        let hint = match self.with_started(self.worker_of(&self.partitions[call.partition]), accepts_function)
+        {
+            Some(false) => {
+                format!("; the model accepted no `{f}` in any state, so check that `step` handles it")
+            }
+            _ => String::new(),
+        };
+        format!("impossible with {}{hint}", self.describe_state(state))
     }
 
     fn is_pure(&self, &call: &usize) -> bool {

@@ -203,6 +203,7 @@ fn fault_row(facts: &Facts<'_>, fault: &Fault) -> Value {
     json!({
         "id": display_name(&fault.id),
         "kind": facts.kind_of(fault),
+        "colour": facts.colour_of(&fault.kind),
         "what": shortened(&fault.what, 200),
         "nodes": shortened(&fault.nodes.join(" "), 400),
         "effect": fault.effect(),

@@ -49,11 +49,13 @@ fn format_operation(operation: &Operation, name: &str, arrow: &str) -> String {
     match (operation.f(), operation.value().as_sequence()) {
         ("cas", Some([expected, new])) => text.push_str(&format!(" {expected}{arrow}{new}")),
         _ if operation.value().is_nil() => {}
+        // The argument of a bank's read only names the accounts, which the result repeats.
+        ("read", _) if matches!(operation.value(), Value::Map(_)) => {}
         _ => text.push_str(&format!(" {}", operation.value())),
     }
     match operation.completion() {
         Completion::Ok { value, .. } => {
-            let is_read = operation.value().is_nil();
+            let is_read = text == name;
             if (is_read && operation.f() == "read") || (!value.is_nil() && *value != *operation.value()) {
                 text.push_str(&format!(" → {value}"));
             }
@@ -114,6 +116,9 @@ impl Times {
 
 /// Formats a time as seconds since the start, with microsecond precision.
 fn time(time_ns: u64) -> String {
+    if (1..1_000).contains(&time_ns) {
+        return format!("{time_ns} ns");
+    }
     format!("{}.{:06} s", time_ns / 1_000_000_000, time_ns % 1_000_000_000 / 1_000)
 }
 

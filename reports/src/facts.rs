@@ -18,6 +18,21 @@ use crate::violations::{Violation, key_text, violations};
 /// The order of outcomes in every table and plot.
 pub(crate) const OUTCOMES: [EventKind; 3] = [EventKind::Ok, EventKind::Fail, EventKind::Info];
 
+/// The families of faults, in the order of their colours.
+const FAMILIES: [&str; 11] = [
+    "partition",
+    "pause",
+    "kill",
+    "network",
+    "clock",
+    "disk",
+    "membership",
+    "application",
+    "power-cut",
+    "resource",
+    "restart",
+];
+
 /// Maximum displayed length of a reason, in characters.
 pub(crate) const REASON_LIMIT: usize = 1_000;
 
@@ -29,7 +44,7 @@ pub(crate) struct Facts<'a> {
     pub operations: Vec<Operation<'a>>,
     pub lanes: Lanes<'a>,
     pub faults: Vec<Fault>,
-    /// Fault kinds, sorted by name. A kind's index selects its colour and its row.
+    /// Fault kinds, sorted by name. A kind's index selects its row.
     pub fault_kinds: Vec<String>,
     pub coverage: BTreeMap<String, KindCoverage>,
     /// Time from undoing the last fault to recovery, if the verdict records it.
@@ -116,6 +131,17 @@ impl<'a> Facts<'a> {
     /// Returns the index of the fault's kind in `fault_kinds`.
     pub fn kind_of(&self, fault: &Fault) -> usize {
         self.fault_kinds.binary_search(&fault.kind).unwrap_or(0)
+    }
+
+    /// Returns the number of the colour of a fault kind. The nemesis's own families have the same colours in every report.
+    pub fn colour_of(&self, kind: &str) -> usize {
+        let own = FAMILIES.iter().position(|family| *family == kind);
+        own.unwrap_or_else(|| {
+            let is_free = |colour: &usize| !self.fault_kinds.iter().any(|kind| kind == FAMILIES[*colour]);
+            let others = self.fault_kinds.iter().filter(|other| !FAMILIES.contains(&other.as_str()));
+            let rank = others.take_while(|other| *other != kind).count();
+            (0..FAMILIES.len()).filter(is_free).nth(rank).unwrap_or(rank % FAMILIES.len())
+        })
     }
 
     /// Returns the faults that overlap an interval, except those known to have had no effect.

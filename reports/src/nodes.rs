@@ -101,12 +101,16 @@ impl Nodes {
         self.list.get(usize::from((*self.of_operation.get(position)?)?))
     }
 
-    /// Describes a node during an interval: `leader of term 3, cut off from n3 n4 n5`. Empty if nothing is known.
+    /// Describes a node during an interval: `leader of term 3, cut off from n3 n4 n5, then down`. Empty if nothing is known.
     pub fn describe(&self, node: &Node, from_ns: u64, to_ns: u64) -> String {
-        let spans: Vec<&Span> = node.during(from_ns, to_ns).take(6).collect();
-        let has_role = spans.iter().any(|span| matches!(span.state, State::Leader | State::Down));
-        let role = (self.has_leaders && !has_role).then_some("follower");
-        role.into_iter().chain(spans.iter().map(|span| span.label.as_str())).collect::<Vec<_>>().join(", ")
+        let mut spans: Vec<&Span> = node.during(from_ns, to_ns).take(6).collect();
+        spans.sort_by_key(|span| span.from_ns.max(from_ns));
+        let is_role =
+            |span: &&Span| span.from_ns <= from_ns && matches!(span.state, State::Leader | State::Down);
+        let role = (self.has_leaders && !spans.iter().any(is_role)).then(|| "follower".to_owned());
+        let label =
+            |span: &&Span| format!("{}{}", if span.from_ns > from_ns { "then " } else { "" }, span.label);
+        role.into_iter().chain(spans.iter().map(label)).collect::<Vec<_>>().join(", ")
     }
 
     fn position(&self, name: &str) -> Option<usize> {
@@ -157,6 +161,7 @@ impl Nodes {
 
     /// After an unexpected exit, a node counts as down until it serves an operation or a later fault restarts it.
     fn add_crashes(&mut self, sources: &Sources<'_>) {
+        self.add_exits_during_disk_faults(sources);
         let exits = sources.history.named(Process::OBSERVER).filter(|event| &*event.f == "exit");
         for exit in exits.filter(|event| event.value.get("expected") == Some(&Value::Bool(false))).take(200) {
             let name = exit.value.get("node").map(plain).unwrap_or_default();
@@ -178,14 +183,32 @@ impl Nodes {
         }
     }
 
+    /// A disk fault may end a node at any moment, and restarts it when it is undone.
+    fn add_exits_during_disk_faults(&mut self, sources: &Sources<'_>) {
+        let exits = sources.history.named(Process::OBSERVER).filter(|event| &*event.f == "exit");
+        for exit in exits.filter(|event| event.value.get("expected") == Some(&Value::Bool(true))).take(200) {
+            let name = exit.value.get("node").map(plain).unwrap_or_default();
+            let Some(position) = self.position(&name) else { continue };
+            let is_down = self.list[position]
+                .during(exit.time_ns, exit.time_ns.saturating_add(1))
+                .any(|span| span.state == State::Down);
+            let faults =
+                sources.faults.iter().filter(|fault| fault.kind == "disk" && fault.nodes.contains(&name));
+            let mut active = faults.map(|fault| fault.apply_ns..fault.end_ns(sources.end_ns));
+            if let Some(active) = active.find(|active| !is_down && active.contains(&exit.time_ns)) {
+                self.add(&name, State::Down, (exit.time_ns, active.end), "down".to_owned());
+            }
+        }
+    }
+
     fn add_leaders(&mut self, sources: &Sources<'_>) {
         for (leader, to_ns) in leaderships(sources) {
             self.has_leaders = true;
             let Some(position) = self.position(&leader.node) else { continue };
             // A term's leadership does not survive a restart. Without terms, a restarted primary may still be the primary.
             let down = self.list[position].spans.iter().filter(|span| span.state == State::Down);
-            let down =
-                down.map(|span| span.from_ns).filter(|at| leader.term.is_some() && *at > leader.time_ns);
+            let down = down.filter(|span| leader.term.is_some() || span.to_ns >= to_ns);
+            let down = down.map(|span| span.from_ns).filter(|at| *at > leader.time_ns);
             let to_ns = down.fold(to_ns, u64::min);
             let label = leader.term.map_or("leader".to_owned(), |term| format!("leader of term {term}"));
             self.add(&leader.node, State::Leader, (leader.time_ns, to_ns), label);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use labrys_checker::verdict::{CheckVerdict, Validity};
+use labrys_checker::verdict::Validity;
 use labrys_history::{Completion, Operation};
 use maud::{Markup, PreEscaped, html};
 
@@ -14,6 +14,7 @@ use crate::describe::{self, Times, clean, display_key, display_name, shortened, 
 use crate::facts::{Facts, outcome};
 use crate::faults::Fault;
 use crate::plots::{hex, px, shade, step};
+use crate::proof::{Proof, Statement};
 use crate::summary;
 use crate::violations::{Violation, find};
 
@@ -35,7 +36,7 @@ const NUMBERED_STEPS: u64 = 40;
 /// An operation's role in the violation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// Its completion ends the non-linearizable prefix.
+    /// Its completion ends the non-linearizable prefix, or it proves another kind of violation.
     Offending,
     /// It is in flight, but linearizing it does not resolve the violation.
     Candidate,
@@ -85,59 +86,48 @@ struct Scene<'a> {
     facts: &'a Facts<'a>,
     scale: Scale,
     violation: Option<&'a Violation<'a>>,
-    /// The first violated invariant, if there is no linearizability violation to show.
-    broken: Option<BrokenInvariant<'a>>,
+    /// The first violated invariant or anomaly, if there is no linearizability violation to show.
+    broken: Option<&'a Statement<'a>>,
     /// Positions of operations with their roles, by lane.
     lanes: BTreeMap<u32, Vec<(usize, Role)>>,
     faults: Vec<&'a Fault>,
 }
 
-/// Evidence other than a linearizability violation: two leaders in one term, diverging digests, a panic.
-#[derive(Clone, Copy)]
-struct BrokenInvariant<'a> {
-    what: &'a str,
-    /// The last event of the evidence.
-    event: u64,
-    at_ns: u64,
-}
-
-/// Returns the violation whose evidence ends first.
-fn first_broken<'a>(facts: &Facts<'a>) -> Option<BrokenInvariant<'a>> {
-    let evidence = facts.inputs.verdict.checks.iter().flat_map(CheckVerdict::all_evidence);
-    let broken = evidence.filter_map(|evidence| {
-        let (what, events) = evidence.statement()?;
-        let index = events.into_iter().max()?;
-        let at_ns = facts.inputs.history.event(index)?.time_ns;
-        Some(BrokenInvariant { what, event: index, at_ns })
-    });
-    broken.min_by_key(|broken| (broken.at_ns, broken.event))
-}
-
 /// Returns a time window that mostly precedes the violation and extends a little past it.
-fn around(broken: &BrokenInvariant<'_>, facts: &Facts<'_>) -> Scale {
+fn around(broken: &Proof, facts: &Facts<'_>) -> Scale {
     let position = facts.operations.partition_point(|operation| operation.invoke_time_ns() <= broken.at_ns);
     let time_of =
         |position: usize| facts.operations.get(position).map(|operation| operation.invoke_time_ns());
-    let from_ns = time_of(position.saturating_sub(OPERATIONS_SHOWN / 2)).unwrap_or(0).min(broken.at_ns);
+    let from_ns = time_of(position.saturating_sub(OPERATIONS_SHOWN / 2)).unwrap_or(0).min(broken.from_ns);
     let after = (broken.at_ns - from_ns) / 4 + 1;
     Scale { from_ns, to_ns: broken.at_ns.saturating_add(after) }
 }
 
 pub(crate) fn svg(facts: &Facts<'_>) -> String {
     let violation = facts.violations.first();
-    let broken = if violation.is_some() { None } else { first_broken(facts) };
+    let broken = facts.statements.first().filter(|first| first.is_violation && violation.is_none());
     let scale = match violation {
         Some(violation) => Scale { from_ns: violation.window_ns.0, to_ns: violation.window_ns.1 },
         None => match &broken {
-            Some(broken) => around(broken, facts),
+            Some(broken) => around(&broken.proof, facts),
             None => Scale { from_ns: 0, to_ns: beginning_ns(facts) },
         },
     };
-    let roles = violation.map(|violation| roles(facts, violation)).unwrap_or_default();
+    let mut roles = violation.map(|violation| roles(facts, violation)).unwrap_or_default();
+    roles.extend(
+        broken
+            .iter()
+            .flat_map(|broken| &broken.proof.operations)
+            .map(|shown| (shown.position, Role::Offending)),
+    );
+    let invoked_before =
+        |time_ns| facts.operations.partition_point(|operation| operation.invoke_time_ns() < time_ns);
+    let is_crowded = broken.is_some()
+        && invoked_before(scale.to_ns) - invoked_before(scale.from_ns) > 4 * OPERATIONS_SHOWN;
     let mut lanes: BTreeMap<u32, Vec<(usize, Role)>> = BTreeMap::new();
     for (position, operation) in facts.operations.iter().enumerate() {
         let role = roles.get(&position).copied().unwrap_or(Role::Context);
-        if is_shown(operation, role, violation, scale) {
+        if is_shown(operation, role, violation, scale) && !(is_crowded && role == Role::Context) {
             lanes.entry(facts.lanes.of_operation[position]).or_default().push((position, role));
         }
     }
@@ -223,7 +213,7 @@ impl Scene<'_> {
                 (self.lanes(lanes_top))
                 (self.prefix_end(top, lanes_bottom))
                 (notes.0)
-                (legend(height - 16.0, self.violation.is_some()))
+                (legend(height - 16.0, self))
             }
         };
         svg.into_string()
@@ -424,6 +414,7 @@ impl Scene<'_> {
     fn tooltip(&self, operation: &Operation, role: Role) -> String {
         let end = self.facts.times.end(operation.completion());
         let role = match role {
+            Role::Offending if self.broken.is_some() => "; part of the violation".to_owned(),
             Role::Offending => "; cannot be linearized".to_owned(),
             Role::Candidate => "; in flight, does not help".to_owned(),
             Role::Step(number) => format!("; position {number} in the linearization"),
@@ -447,9 +438,7 @@ impl Scene<'_> {
                 };
                 (violation.prefix_end_ns, caption)
             }
-            (None, Some(broken)) => {
-                (broken.at_ns, format!("{} (event {})", shortened(broken.what, 110), broken.event))
-            }
+            (None, Some(broken)) => (broken.proof.at_ns, shortened(broken.what, 110)),
             (None, None) => return html! {},
         };
         let x = self.scale.x(at_ns);
@@ -506,10 +495,13 @@ fn definitions() -> Markup {
     }
 }
 
-fn legend(y: f64, with_roles: bool) -> Markup {
+fn legend(y: f64, scene: &Scene<'_>) -> Markup {
     let mut entries =
         vec![("lt-ok", "ok"), ("lt-fail", "fail: did not happen"), ("lt-info", "info: outcome unknown")];
-    if with_roles {
+    if scene.broken.is_some_and(|broken| !broken.proof.operations.is_empty()) {
+        entries.push(("lt-unplaceable lt-ok", "part of the violation"));
+    }
+    if scene.violation.is_some() {
         entries.push(("lt-step lt-ok", "number: position in the linearization"));
         entries.push(("lt-candidate lt-ok", "in flight, does not help"));
         entries.push(("lt-unplaceable lt-ok", "cannot be linearized"));

@@ -163,7 +163,8 @@ pub(crate) fn chart<'a, Y: Ranged<ValueType = f64> + ValueFormatter<f64>>(
 /// Draws the legend of fault kinds below the axes.
 fn fault_legend(area: &Area<'_>, facts: &Facts<'_>) -> Result<(), Error> {
     let (mut x, y) = (MARGIN_PX + LABELS_PX, area.dim_in_pixel().1 as i32 - 14);
-    for (kind, colour) in facts.fault_kinds.iter().zip(SHADES.iter().cycle()).take(2 * SHADES.len()) {
+    for kind in facts.fault_kinds.iter().take(2 * SHADES.len()) {
+        let colour = SHADES[facts.colour_of(kind)];
         area.draw(&Rectangle::new([(x, y - 5), (x + 16, y + 6)], colour.mix(0.35).filled()))?;
         let caption = shortened(kind, 14);
         let width = 30 + 7 * caption.chars().count() as i32;
@@ -224,7 +225,7 @@ pub(crate) fn rounded(number: f64) -> f64 {
 }
 
 pub(crate) fn shade(facts: &Facts<'_>, fault: &Fault) -> RGBColor {
-    SHADES[facts.kind_of(fault) % SHADES.len()]
+    SHADES[facts.colour_of(&fault.kind)]
 }
 
 /// Returns a text style. The size is scaled because plotters measures line height, whereas SVG measures ems.

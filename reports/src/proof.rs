@@ -86,7 +86,16 @@ impl Proof {
             let pending = found.candidates.iter().take(4);
             wanted.extend(pending.map(|next| (next.operation, Some(&*next.description), Part::Premise)));
         }
-        Proof { omitted, ..Proof::of(wanted, operations, at_ns) }
+        let mut proof = Proof { omitted, ..Proof::of(wanted, operations, at_ns) };
+        // An abbreviated result may not show what is wrong with it.
+        let is_abbreviated =
+            |shown: &&mut Shown| shown.part == Part::Culprit && shown.description.contains('…');
+        if let Some(culprit) = proof.operations.iter_mut().find(is_abbreviated)
+            && let Some(what) = found.headline.strip_prefix(&format!("#{} ", found.operation))
+        {
+            culprit.description += &format!(": {}", shortened(what, DESCRIPTION_LIMIT));
+        }
+        proof
     }
 
     /// Keeps the first [`OPERATIONS_LIMIT`] distinct operations of `wanted` that the history has.
@@ -212,7 +221,10 @@ pub(crate) fn statements<'a>(
             _ => Vec::new(),
         };
         let named = names.iter().map(|(index, name)| (*index, Some(name.as_str()), Part::Premise));
-        let wanted = named.chain(events.iter().map(|index| (*index, None, Part::Premise))).collect();
+        // No transaction of a cycle is more at fault than the others.
+        let last = events.iter().max_by_key(|index| time_of(index)).filter(|_| names.is_empty());
+        let part = |index| if Some(index) == last { Part::Culprit } else { Part::Premise };
+        let wanted = named.chain(events.iter().map(|index| (*index, None, part(index)))).collect();
         let mut proof = Proof::of(wanted, operations, at_ns);
         proof.from_ns = events.iter().filter_map(time_of).fold(proof.from_ns, u64::min);
         Some(Statement { check, evidence, what, events, is_violation: is_violation(check, evidence), proof })
@@ -253,6 +265,7 @@ fn with_common_name(name: &str) -> String {
         "G1b" => "intermediate read",
         "G1c" => "circular information flow",
         "G-single-item" if name == "G-single-item" => "read skew",
+        "G-single-item" => "stale read",
         "G2-item" => "write skew",
         "internal" => return "Internal inconsistency".to_owned(),
         _ if name.starts_with(|c: char| c.is_ascii_lowercase()) => {

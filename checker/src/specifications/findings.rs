@@ -11,8 +11,8 @@ const MAX_EXAMPLES: usize = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// The prefix of each message: the independent key being checked.
-    pub key: String,
+    /// The independent key being checked.
+    pub key: Option<String>,
     /// In a run of Labrys, the index of the event after which the system has recovered and the final reads begin.
     pub recovered_at: Option<u64>,
     /// Violations by kind, in order of discovery.
@@ -47,7 +47,9 @@ impl Findings {
         kind.count += 1;
         if kind.examples.len() < MAX_EXAMPLES {
             let events = operations.iter().map(|operation| operation.invoke_index()).collect();
-            kind.examples.push(Evidence::Broken { what: format!("{}{message}", self.key), events });
+            let place = self.key.as_ref().map(|key| format!(" on key {key}")).unwrap_or_default();
+            // `verdict` puts the anomaly's name in front.
+            kind.examples.push(Evidence::Broken { what: format!("{place}: {message}"), events });
         }
     }
 
@@ -59,7 +61,8 @@ impl Findings {
     /// Records why the history cannot be declared valid. Unless there is a violation, the verdict is then
     /// unknown.
     pub fn mark_unknown(&mut self, why: String) {
-        self.unknown_reason.get_or_insert(format!("{}{why}", self.key));
+        let place = self.key.as_ref().map(|key| format!("key {key}: ")).unwrap_or_default();
+        self.unknown_reason.get_or_insert(place + &why);
     }
 
     /// Increments the statistic `name`.
@@ -79,18 +82,21 @@ impl Findings {
     }
 
     pub fn verdict(mut self, name: &str) -> CheckVerdict {
-        let counts: Vec<String> =
-            self.kinds.iter().map(|kind| format!("{} {}", kind.count, kind.name)).collect();
+        let count = |kind: &Kind| format!("{} × {}", kind.count, anomaly(name, kind.name).to_lowercase());
+        let totals = match self.kinds.iter().map(|kind| kind.count).sum() {
+            1 => String::new(),
+            _ => format!(" In total: {}.", Vec::from_iter(self.kinds.iter().map(count)).join(", ")),
+        };
         for kind in &mut self.kinds {
             for example in &mut kind.examples {
                 if let Evidence::Broken { what, .. } = example {
-                    *what = format!("{}: {what}", anomaly(name, kind.name));
+                    *what = format!("{}{what}", anomaly(name, kind.name));
                 }
             }
         }
         let first = self.kinds.iter().flat_map(|kind| &kind.examples).next().and_then(Evidence::statement);
         let (validity, reason) = match first {
-            Some((what, _)) => (Validity::Invalid, format!("{what}. In all: {}", counts.join(", "))),
+            Some((what, _)) => (Validity::Invalid, format!("{what}.{totals}")),
             None if self.observations == 0 => (
                 Validity::Unknown,
                 "nothing was checked: no operation returned a result that could reveal a violation"
@@ -130,6 +136,7 @@ fn anomaly<'k>(checker: &str, kind: &'k str) -> &'k str {
         (_, "G1c") => "Circular information flow",
         (_, "wrong-total") => "Wrong total",
         (_, "nil-balance") => "Missing balance",
+        (_, "lost-transfer") => "Lost transfer",
         (_, "negative") => "Negative balance",
         (_, "missing") => "Causal reverse",
         (_, "long-fork") => "Long fork",

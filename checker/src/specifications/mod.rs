@@ -174,7 +174,7 @@ impl Checker for Specification {
         findings.recovered_at =
             history.named(Process::OBSERVER).find(|event| &*event.f == "recovery").map(|event| event.index);
         for (key, operations) in history.by_key() {
-            findings.key = key.map_or_else(String::new, |key| format!("key {key}: "));
+            findings.key = key.map(Value::to_string);
             let is_collection =
                 matches!(self.row.name, "causal-reverse" | "record-append" | "set-full" | "total-queue");
             let initial = match self.initial.under(key) {

@@ -145,10 +145,10 @@ impl Findings {
         }
         let left = match left.as_slice() {
             [] => String::new(),
-            names => format!(" These anomalies need not violate {}.", names.join(" or ")),
+            names => format!(" They may still satisfy {}.", names.join(" or ")),
         };
         let what =
             self.worst(level).map_or_else(String::new, |case| format!(" {}: {}.", case.name, case.what));
-        format!("The transactions violate {weakest} ({}).{left}{what}", names.join(", "))
+        format!("The transactions violate {weakest} ({}).{what}{left}", names.join(", "))
     }
 }

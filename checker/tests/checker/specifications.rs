@@ -71,11 +71,12 @@ fn assert_found(name: &str, text: &str, violations: &str) {
         assert_eq!(verdict.validity, Validity::Valid, "{verdict:#?}");
     } else {
         assert_eq!(verdict.validity, Validity::Invalid, "{verdict:#?}");
-        assert_eq!(
-            verdict.reason.rsplit_once(". In all: ").map(|(_, found)| found),
-            Some(violations),
-            "{verdict:#?}"
-        );
+        let mut examples = 0;
+        for (count, kind) in violations.split(", ").filter_map(|part| part.split_once(' ')) {
+            assert_eq!(verdict.statistics[kind].to_string(), count, "{verdict:#?}");
+            examples += count.parse::<usize>().unwrap();
+        }
+        assert_eq!(verdict.evidence.len(), examples, "{verdict:#?}");
     }
 }
 
@@ -257,7 +258,7 @@ fn transactions_do_not_poll_uncommitted_records() {
     // Make them concurrent.
     ops[1].invoked = ops[0].invoked;
     let verdict = check_operations("kafka", None, &ops);
-    assert!(verdict.reason.ends_with("In all: 1 G1c"), "{verdict:#?}");
+    assert!(verdict.reason.starts_with("Circular information flow: "), "{verdict:#?}");
 }
 
 #[test]

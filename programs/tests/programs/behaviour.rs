@@ -56,6 +56,17 @@ fn a_violation_has_a_minimal_counterexample_in_the_words_of_the_model() {
 
 #[requires("python3")]
 #[test]
+fn a_function_that_the_model_never_accepts_is_pointed_out() {
+    let has_hint = |source: &str| {
+        let operations = [json!({"f": "write", "value": 1}), json!({"f": "read", "result": null})];
+        format!("{:?}", python(source, &history(&operations)).unwrap()).contains("accepted no `read`")
+    };
+    assert!(has_hint(&REGISTER.replace("op.unknown or op.result == state", "op.f == 'get'")));
+    assert!(!has_hint(REGISTER));
+}
+
+#[requires("python3")]
+#[test]
 fn a_read_decides_between_the_states_of_a_nondeterministic_model() {
     let lossy = REGISTER.replace("yield op.value", "yield op.value; yield state");
     for hint in ["", "def read_only(op): return op.f == 'read'"] {

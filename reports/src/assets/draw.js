@@ -81,7 +81,7 @@
     }
 
     faultColour(fault) {
-      return this.colours.faults[fault.kind % FAULT_COLOURS];
+      return this.colours.faults[fault.colour];
     }
 
     makeHatch() {

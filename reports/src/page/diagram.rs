@@ -12,7 +12,6 @@ use maud::{Markup, html};
 use crate::describe::{display_name, shortened};
 use crate::facts::{Facts, OUTCOMES, outcome};
 use crate::nodes::{Node, State};
-use crate::plots::SHADES;
 use crate::proof::{Part, Proof, Shown};
 use crate::violations::find;
 
@@ -158,7 +157,7 @@ fn bands(facts: &Facts<'_>, proof: &Proof) -> Vec<(String, Vec<Band>)> {
     let faults = facts.faults_during(proof.from_ns, proof.at_ns);
     let mut rows: Vec<(String, Vec<Band>)> = Vec::new();
     for fault in &faults[faults.len().saturating_sub(FAULTS_LIMIT)..] {
-        let class = format!("fault fault-{}", facts.kind_of(fault) % SHADES.len());
+        let class = format!("fault fault-{}", facts.colour_of(&fault.kind));
         rows.push((
             "fault".to_owned(),
             vec![band(fault.apply_ns, fault.end_ns(u64::MAX), class, &fault.what)],

@@ -53,11 +53,13 @@ pub(crate) fn properties(facts: &Facts<'_>) -> Markup {
     let nodes =
         if run.nodes.is_empty() { String::new() } else { format!("{}, {}", run.nodes.len(), run.testbed) };
     let faults = if run.faults.is_empty() && is_run { "none".to_owned() } else { run.faults.join(", ") };
+    let levels = facts.inputs.verdict.checks.iter().filter_map(|check| check.statistics.get("level"));
     let properties = [
         ("History", if is_run { String::new() } else { run.name.clone() }),
         ("System", system),
         ("Enabled defect", run.defects.join(", ")),
         ("Workload", run.workload.clone()),
+        ("Checked for", levels.filter_map(|level| level.as_str()).collect::<Vec<_>>().join(", ")),
         ("Nodes", nodes),
         ("Faults", faults),
         ("Seed", run.seed.map(|seed| seed.to_string()).unwrap_or_default()),
